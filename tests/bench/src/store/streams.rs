@@ -35,9 +35,7 @@ fn now_us() -> u64 {
 pub async fn watches(store: &MeasuredStore, load: Load) -> Result<Sample> {
     let connections = store.connect(Members::All, STREAMS).await?;
     let key = Bytes::from_static(b"bench/watched");
-    let (start, end) = (Instant::now() + load.warm_up, Instant::now() + load.warm_up + load.duration);
-    let delivered = Arc::new(AtomicU64::new(0));
-    let mut readers = Vec::new();
+    let mut opened = Vec::new();
     for connection in &connections {
         let create = pb::WatchCreateRequest { key: key.clone(), ..Default::default() };
         let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
@@ -46,6 +44,13 @@ pub async fn watches(store: &MeasuredStore, load: Load) -> Result<Sample> {
         for _ in 0..WATCHES {
             answers.next().await?;
         }
+        opened.push((requests, answers));
+    }
+    let writer = store.connect(Members::Leader, 1).await?.remove(0);
+    let (start, end) = (Instant::now() + load.warm_up, Instant::now() + load.warm_up + load.duration);
+    let delivered = Arc::new(AtomicU64::new(0));
+    let mut readers = Vec::new();
+    for (requests, mut answers) in opened {
         let delivered = delivered.clone();
         readers.push(tokio::spawn(async move {
             let _requests = requests;
@@ -64,7 +69,6 @@ pub async fn watches(store: &MeasuredStore, load: Load) -> Result<Sample> {
             anyhow::Ok(latencies)
         }));
     }
-    let writer = store.connect(Members::Leader, 1).await?.remove(0);
     let stop = Arc::new(AtomicBool::new(false));
     let stopping = stop.clone();
     let writing = tokio::spawn(async move {
@@ -103,14 +107,17 @@ pub async fn renewals(store: &MeasuredStore, load: Load) -> Result<Sample> {
         }
         granted.push(ids);
     }
-    let (start, end) = (Instant::now() + load.warm_up, Instant::now() + load.warm_up + load.duration);
-    let renewed = Arc::new(AtomicU64::new(0));
-    let mut streams = Vec::new();
+    // All are open before the time counts: under the load of the others, opening one can take long.
+    let mut opened = Vec::new();
     for (connection, ids) in connections.iter().zip(&granted) {
         let all: Vec<Bytes> = ids.iter().map(|id| framed(&pb::LeaseKeepAliveRequest { id: *id })).collect();
         let all = Bytes::from(all.concat());
-        let (requests, mut answers) =
-            connection.stream("/etcdserverpb.Lease/LeaseKeepAlive", vec![all.clone()]).await?;
+        opened.push((connection.stream("/etcdserverpb.Lease/LeaseKeepAlive", vec![all.clone()]).await?, all));
+    }
+    let (start, end) = (Instant::now() + load.warm_up, Instant::now() + load.warm_up + load.duration);
+    let renewed = Arc::new(AtomicU64::new(0));
+    let mut streams = Vec::new();
+    for ((requests, mut answers), all) in opened {
         let renewed = renewed.clone();
         streams.push(tokio::spawn(async move {
             let mut latencies = Histogram::<u64>::new(3)?;
