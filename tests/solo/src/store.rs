@@ -64,7 +64,8 @@ pub struct Solo {
     state: Mutex<(State, u64)>,
     versions: Arc<Versions>,
     watch_cache: Arc<WatchCache>,
-    status: watch::Sender<StoreStatus>,
+    /// A test may change what the store says of itself.
+    pub status: watch::Sender<StoreStatus>,
 }
 
 impl Solo {

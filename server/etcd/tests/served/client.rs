@@ -65,7 +65,7 @@ fn framed(message: &impl Message) -> Bytes {
     bytes.freeze()
 }
 
-fn status_of(headers: &HeaderMap) -> Option<Result<(), Failed>> {
+pub fn status_of(headers: &HeaderMap) -> Option<Result<(), Failed>> {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap().to_owned());
     let code: u32 = text("grpc-status")?.parse().unwrap();
     Some(if code == 0 { Ok(()) } else { Err(Failed { code, message: text("grpc-message").unwrap_or_default() }) })

@@ -8,7 +8,7 @@ use raft_state::store::Store;
 use server_etcd::Status;
 use tests_solo::{FollowerStore, Solo};
 
-use crate::client::{TestServer, failed};
+use crate::client::{TestServer, failed, status_of};
 
 /// As etcd's transactional memory reads: everything at the revision of its first read, at whichever member.
 #[tokio::test]
@@ -45,4 +45,26 @@ async fn serializable_read_waits_for_a_known_revision() {
     assert_eq!((range(0).await, txn(0).await), (Ok(0), Ok(0)), "a stale read of the latest does not wait");
     assert_eq!((range(2).await, txn(2).await), (Ok(1), Ok(1)), "what was handed out is waited for");
     assert_eq!((range(3).await, txn(3).await), (future(), future()), "nobody has handed it out");
+}
+
+#[tokio::test]
+async fn calls_are_held_until_the_member_has_caught_up_or_their_deadline() {
+    let store = Solo::new();
+    store.status.send_modify(|status| status.is_catching_up = true);
+    let server = TestServer::over(store.clone(), None);
+    let hold = |path: &str, (name, value): (&str, &str)| {
+        let request = http::Request::post(path).header("content-type", "application/grpc").header(name, value);
+        server.api.hold(&request.body(()).unwrap())
+    };
+    let (range, patient) = ("/etcdserverpb.KV/Range", ("hasleader", "false"));
+    for (header, expected) in [(("hasleader", "true"), Status::NO_LEADER), (("grpc-timeout", "20m"), Status::TIMEOUT)] {
+        let refusal = hold(range, header).unwrap().await.unwrap();
+        assert_eq!(status_of(refusal.headers()), Some(Err(failed(&expected))), "{header:?}");
+    }
+    assert!(hold("/grpc.health.v1.Health/Check", patient).is_none(), "a probe");
+
+    let mut held = hold(range, patient).unwrap();
+    assert!(futures::poll!(&mut held).is_pending());
+    store.status.send_modify(|status| status.is_catching_up = false);
+    assert!(held.await.is_none() && hold(range, patient).is_none());
 }
