@@ -30,8 +30,8 @@ record_profile() {
 mkdir -p target/static
 if [ "$architecture" = x86_64 ]; then
   [ -s "$profile" ] || record_profile
-  say "compiling by the profile, which takes as long again"
-  export RUSTFLAGS="-Cprofile-use=$profile"
+  say "compiling by the profile and with link-time optimisation, which takes longer still"
+  export RUSTFLAGS="-Cprofile-use=$profile -Cembed-bitcode=yes -Clinker-plugin-lto" RUSTC_WRAPPER=$PWD/deploy/lto-wrapper.sh
   if [ ! -s "$order" ]; then
     compile
     say "finding the functions that an agent and a master run (some minutes)"
