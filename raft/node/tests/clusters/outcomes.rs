@@ -29,12 +29,15 @@ async fn leader_without_followers() -> (Cluster, u64, Vec<Writing>, Vec<Writing>
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let node = cluster.node(leader).clone();
+    // After a first write, the start of the term is over.
+    cluster.create_one(leader).await;
     // Both followers are gone before either can answer.
     let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
     for other in &others {
         cluster.faults.cut(leader, *other);
     }
-    let logged: Vec<Writing> = (0..5).map(|number| write(&node, &format!("logged-{number}"))).collect();
+    // Each may get an entry of its own, and a leader has three uncommitted ones at most: a fourth would wait.
+    let logged: Vec<Writing> = (0..3).map(|number| write(&node, &format!("logged-{number}"))).collect();
     node.status().wait_for(|status| !status.leads).await.expect("a status");
     for other in others {
         cluster.kill(other).await;
