@@ -16,7 +16,14 @@ type Field = (Text, Value);
 
 /// The fields of an object.
 #[derive(Clone)]
-pub struct Map(Fields);
+pub struct Map {
+    fields: Fields,
+    /// The marks of all names that it has had. Most fields that defaults and validation ask for are absent.
+    marks: u64,
+}
+
+// A value has room for no more.
+const _: () = assert!(size_of::<Map>() <= size_of::<Text>());
 
 #[derive(Clone)]
 enum Fields {
@@ -28,18 +35,18 @@ impl Map {
     /// An object without fields. Allocates nothing.
     #[inline]
     pub const fn new() -> Self {
-        Self(Fields::Listed(EcoVec::new()))
+        Self { fields: Fields::Listed(EcoVec::new()), marks: 0 }
     }
 
     /// An object with room for some fields.
     pub fn with_capacity(capacity: usize) -> Self {
-        Self(Fields::Listed(EcoVec::with_capacity(capacity.min(LISTED_MAX))))
+        Self { fields: Fields::Listed(EcoVec::with_capacity(capacity.min(LISTED_MAX))), marks: 0 }
     }
 
     /// The number of fields.
     #[inline]
     pub fn len(&self) -> usize {
-        match &self.0 {
+        match &self.fields {
             Fields::Listed(fields) => fields.len(),
             Fields::Hashed(fields) => fields.len(),
         }
@@ -53,7 +60,8 @@ impl Map {
 
     /// The value of a field.
     pub fn get(&self, name: &str) -> Option<&Value> {
-        match &self.0 {
+        match &self.fields {
+            _ if !self.may_have(name) => None,
             Fields::Listed(fields) => fields.iter().find(|(known, _)| same(known, name)).map(|(_, value)| value),
             Fields::Hashed(fields) => hashed_position(fields, name).map(|position| &fields[position]),
         }
@@ -86,7 +94,7 @@ impl Map {
     /// Takes a field out. The others keep their order.
     pub fn remove(&mut self, name: &str) -> Option<Value> {
         let position = self.position(name)?;
-        match &mut self.0 {
+        match &mut self.fields {
             Fields::Listed(fields) => Some(fields.remove(position).1),
             Fields::Hashed(fields) => Arc::make_mut(fields).shift_remove_index(position).map(|(_, value)| value),
         }
@@ -94,7 +102,7 @@ impl Map {
 
     /// Keeps the fields for which `keep` is true.
     pub fn retain(&mut self, mut keep: impl FnMut(&Text, &mut Value) -> bool) {
-        match &mut self.0 {
+        match &mut self.fields {
             Fields::Listed(fields) => fields.retain(|(name, value)| keep(name, value)),
             Fields::Hashed(fields) => Arc::make_mut(fields).retain(keep),
         }
@@ -107,7 +115,7 @@ impl Map {
 
     /// Orders the fields by name.
     pub fn sort_keys(&mut self) {
-        match &mut self.0 {
+        match &mut self.fields {
             Fields::Listed(fields) => fields.make_mut().sort_unstable_by(|a, b| a.0.cmp(&b.0)),
             Fields::Hashed(fields) => Arc::make_mut(fields).sort_unstable_keys(),
         }
@@ -116,7 +124,7 @@ impl Map {
     /// Names and values.
     #[inline]
     pub fn iter(&self) -> Iter<'_> {
-        Iter(match &self.0 {
+        Iter(match &self.fields {
             Fields::Listed(fields) => Left(fields.iter()),
             Fields::Hashed(fields) => Right(fields.iter()),
         })
@@ -124,7 +132,7 @@ impl Map {
 
     /// Names, and values to change.
     pub fn iter_mut(&mut self) -> IterMut<'_> {
-        IterMut(match &mut self.0 {
+        IterMut(match &mut self.fields {
             Fields::Listed(fields) => Left(fields.make_mut().iter_mut()),
             Fields::Hashed(fields) => Right(Arc::make_mut(fields).iter_mut()),
         })
@@ -148,7 +156,7 @@ impl Map {
     /// Whether one is an unchanged clone of the other: then they are equal, without a look at their fields.
     #[inline]
     pub fn is_clone_of(&self, other: &Self) -> bool {
-        match (&self.0, &other.0) {
+        match (&self.fields, &other.fields) {
             (Fields::Listed(a), Fields::Listed(b)) => std::ptr::eq(a.as_slice(), b.as_slice()),
             (Fields::Hashed(a), Fields::Hashed(b)) => Arc::ptr_eq(a, b),
             _ => false,
@@ -157,14 +165,15 @@ impl Map {
 
     #[inline]
     pub(crate) fn position(&self, name: &str) -> Option<usize> {
-        match &self.0 {
+        match &self.fields {
+            _ if !self.may_have(name) => None,
             Fields::Listed(fields) => fields.iter().position(|(known, _)| same(known, name)),
             Fields::Hashed(fields) => hashed_position(fields, name),
         }
     }
 
     pub(crate) fn at_mut(&mut self, position: usize) -> &mut Value {
-        match &mut self.0 {
+        match &mut self.fields {
             Fields::Listed(fields) => &mut fields.make_mut()[position].1,
             Fields::Hashed(fields) => &mut Arc::make_mut(fields)[position],
         }
@@ -172,14 +181,35 @@ impl Map {
 
     /// Appends a field whose name the map does not have.
     pub(crate) fn push(&mut self, name: Text, value: Value) {
-        match &mut self.0 {
+        self.marks |= mark_of_length(&name) | mark_of_ends(&name);
+        match &mut self.fields {
             Fields::Listed(fields) if fields.len() < LISTED_MAX => fields.push((name, value)),
             Fields::Listed(fields) => {
-                self.0 = Fields::Hashed(Arc::new(mem::take(fields).into_iter().chain([(name, value)]).collect()));
+                self.fields = Fields::Hashed(Arc::new(mem::take(fields).into_iter().chain([(name, value)]).collect()));
             }
             Fields::Hashed(fields) => drop(Arc::make_mut(fields).insert(name, value)),
         }
     }
+
+    /// The length comes first: it is known without reading the name.
+    #[inline]
+    fn may_have(&self, name: &str) -> bool {
+        self.marks & mark_of_length(name) != 0 && self.marks & mark_of_ends(name) != 0
+    }
+}
+
+/// One of the lower 32 bits.
+#[inline]
+fn mark_of_length(name: &str) -> u64 {
+    1 << (name.len() % 32)
+}
+
+/// One of the upper 32 bits.
+#[inline]
+fn mark_of_ends(name: &str) -> u64 {
+    let [first, last] =
+        [name.as_bytes().first(), name.as_bytes().last()].map(|byte| byte.map_or(0, |byte| usize::from(*byte)));
+    1 << (32 + (first * 5 + last + name.len() * 11) % 32)
 }
 
 /// Most names differ in length or in their first letter, which spares the call that compares them.
@@ -286,7 +316,7 @@ impl IntoIterator for Map {
     type IntoIter = Either<ecow::vec::IntoIter<Field>, indexmap::map::IntoIter<Text, Value>>;
 
     fn into_iter(self) -> Self::IntoIter {
-        match self.0 {
+        match self.fields {
             Fields::Listed(fields) => Left(fields.into_iter()),
             Fields::Hashed(fields) => Right(Arc::unwrap_or_clone(fields).into_iter()),
         }
