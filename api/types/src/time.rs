@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use jiff::fmt::temporal::DateTimePrinter;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{Timestamp, Zoned};
 
@@ -38,7 +39,7 @@ pub fn rfc3339_in(us: i64, zone: &Zone) -> String {
 /// `metav1.Time`: RFC 3339 in UTC, whole seconds. From microseconds since the epoch.
 pub fn rfc3339(us: i64) -> String {
     let at = Timestamp::from_second(us.div_euclid(1_000_000)).unwrap_or(Timestamp::UNIX_EPOCH);
-    at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+    DateTimePrinter::new().timestamp_to_string(&at)
 }
 
 /// `time.RFC1123Z` in UTC, as some events have it. From microseconds since the epoch.
