@@ -34,6 +34,9 @@ const BESIDE_VERSION_BYTES: usize = 512;
 /// Versions are read in long runs, and neighbours are alike: large blocks compress to a fraction, in less time.
 const VERSION_BLOCK_BYTES: usize = 16 << 10;
 
+/// The buffer of a table that is written, which is what RocksDB begins with. Each doubling would copy it into fresh pages.
+const FILE_BUFFER_BYTES: u64 = 64 << 10;
+
 /// With any limit of open files, RocksDB opens a table when it is read, and not all at once. This is the lowest that it takes.
 const LAZY_OPEN_FILES: i32 = 20;
 
@@ -64,6 +67,7 @@ fn options() -> Options {
     options.set_level_zero_slowdown_writes_trigger(40);
     options.set_level_zero_stop_writes_trigger(64);
     options.set_bytes_per_sync(database::WRITE_BACK_BYTES);
+    options.set_writable_file_max_buffer_size(FILE_BUFFER_BYTES);
     options.set_keep_log_file_num(2);
     options.set_paranoid_checks(true);
     options

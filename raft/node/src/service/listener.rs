@@ -9,7 +9,7 @@ use std::time::Duration;
 use api_proto::peer::peer_server::PeerServer;
 use futures::FutureExt;
 use rustls::ServerConfig;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio_rustls::TlsAcceptor;
@@ -90,7 +90,7 @@ impl Handshake {
 
     async fn accept(self, socket: TcpStream) -> io::Result<PeerStream> {
         let ip = socket.peer_addr().ok().map(|address| address.ip());
-        let stream = TlsAcceptor::from(self.config).accept(socket).await?;
+        let stream = TlsAcceptor::from(self.config).accept(BufReader::with_capacity(READ_BYTES, socket)).await?;
         let certificate = Arc::new(tls::peer_certificate(stream.get_ref().1)?);
         let has_frames = tls::has_frames(stream.get_ref().1);
         let (stream, validity) = self.revocations.guard(stream, &certificate);
@@ -99,9 +99,12 @@ impl Handshake {
     }
 }
 
+/// What one system call reads from a peer, at most. rustls alone would make one for every 4 KiB.
+const READ_BYTES: usize = 32 << 10;
+
 /// A connection of a peer. tonic gives each of its requests the identity.
 struct PeerStream {
-    stream: Guarded<TlsStream<TcpStream>>,
+    stream: Guarded<TlsStream<BufReader<TcpStream>>>,
     has_frames: bool,
     identity: PeerIdentity,
 }

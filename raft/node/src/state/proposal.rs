@@ -36,11 +36,16 @@ pub(crate) fn encode(ids: ProposalIds, commands: &[Command]) -> Bytes {
 
 /// About how many bytes a command takes.
 fn command_size(command: &Command) -> usize {
-    let value = match command.unattributed() {
-        Command::Object(ObjectCommand { action: Action::Put(payload), .. }) => payload.len(),
-        _ => 0,
+    const BESIDE_VALUE: usize = 256;
+    let of_object = |command: &ObjectCommand| match &command.action {
+        Action::Put(payload) => payload.len() + BESIDE_VALUE,
+        Action::Delete => BESIDE_VALUE,
     };
-    value + 256
+    match command.unattributed() {
+        Command::Object(command) => of_object(command),
+        Command::Objects(commands) => commands.iter().map(of_object).sum(),
+        _ => BESIDE_VALUE,
+    }
 }
 
 #[cfg(test)]

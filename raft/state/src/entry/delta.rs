@@ -11,6 +11,9 @@ const PIECE_BYTES_MIN: usize = 24;
 /// A difference of up to so many bytes is first taken for a replacement by as many.
 const REPLACED_BYTES_MAX: usize = 128;
 
+/// Most pieces lie within so many bytes, where comparing at each place takes less time than preparing a search.
+const NEAR_BYTES: usize = 64;
+
 /// The search for pieces ends when it has passed over the base so many times: unlike versions cost little more than a copy.
 const PASSES_MAX: usize = 8;
 
@@ -20,7 +23,7 @@ pub(crate) fn encode(base: &[u8], target: &[u8]) -> Option<Vec<u8>> {
     let suffix = common_suffix(&base[length..], &target[length..]);
     let middle = &target[..target.len() - suffix];
     let mut search = Search { base, bytes_left: PASSES_MAX * base.len() };
-    let (mut delta, mut from, mut at) = (Vec::with_capacity(64), 0, length);
+    let (mut delta, mut from, mut at) = (Vec::with_capacity(256), 0, length);
     while let Some((next_from, next_at)) = search.next_piece(from + length, middle, at) {
         push_step(&mut delta, from, length, &middle[at..next_at])?;
         (from, length) = (next_from, common_prefix(&base[next_from..], &middle[next_at..]));
@@ -72,7 +75,7 @@ impl Search<'_> {
         }
         let mut skipped = PIECE_BYTES_MIN;
         loop {
-            let piece = target.get(at + skipped..)?.get(..PIECE_BYTES_MIN)?;
+            let piece = target.get(at + skipped..)?.first_chunk()?;
             if let Some(found) = self.find(from..self.base.len(), piece).or_else(|| self.find(0..from, piece)) {
                 let before = common_suffix(&self.base[..found], &target[at..at + skipped]);
                 return Some((found - before, at + skipped - before));
@@ -81,9 +84,11 @@ impl Search<'_> {
         }
     }
 
-    fn find(&mut self, within: std::ops::Range<usize>, piece: &[u8]) -> Option<usize> {
+    fn find(&mut self, within: std::ops::Range<usize>, piece: &[u8; PIECE_BYTES_MIN]) -> Option<usize> {
         let searched = &self.base[within.start..within.end.min(within.start + self.bytes_left)];
-        let found = memmem::find(searched, piece);
+        let near =
+            searched.windows(PIECE_BYTES_MIN).take(NEAR_BYTES).position(|window| window.first_chunk() == Some(piece));
+        let found = near.or_else(|| memmem::find(searched, piece));
         self.bytes_left -= found.unwrap_or(searched.len());
         found.map(|offset| within.start + offset)
     }
