@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
+use api_json::Text;
 use api_kinds::selector::Selector;
 
 use super::groups::Groups;
@@ -24,8 +25,8 @@ pub struct Pods {
 
 #[derive(Default)]
 struct Namespace {
-    by_name: BTreeMap<Arc<str>, Arc<Pod>>,
-    orphans: Groups<Labels, Arc<str>, Arc<Pod>>,
+    by_name: BTreeMap<Text, Arc<Pod>>,
+    orphans: Groups<Labels, Text, Arc<Pod>>,
 }
 
 impl Pods {
