@@ -4,17 +4,18 @@
 //! fewest connections, and to the next when that one does not answer. A master that is no longer ready gets no new connections, and
 //! keeps its old ones. Any master tells which others there are, so masters may come and go.
 
+mod backend;
 mod client_hello;
 mod relay;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use parking_lot::RwLock;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -27,53 +28,16 @@ use tokio::sync::watch;
 use trireme_net::readiness::Probe;
 use trireme_net::tcp;
 
+use self::backend::{Backend, CountedConnection, PROBE_INTERVAL, PROBE_LIMIT, order};
 use self::client_hello::{ClientHello, Reply};
 
-/// Between two readiness probes of a master: a stopped one gets no more connections after this.
-const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// Between two requests for the list of masters.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
-/// A master that does not answer a probe within this is not ready.
-const PROBE_LIMIT: Duration = Duration::from_secs(1);
 /// A master that does not accept a connection within this is passed over.
 const CONNECT_LIMIT: Duration = Duration::from_millis(500);
 /// How long each master has to answer a client's first bytes, in the first round over all masters and in those after: all may be
 /// short of processors. Then the connection is closed, and the client has to try again.
 const REPLY_LIMITS: [Duration; 3] = [Duration::from_millis(400), Duration::from_secs(1), Duration::from_secs(3)];
-
-#[derive(Debug)]
-struct Backend {
-    address: SocketAddr,
-    ready: AtomicBool,
-    connections: AtomicUsize,
-    /// Connections relayed so far.
-    carried: AtomicU64,
-    /// Whether it has left the cluster.
-    gone: AtomicBool,
-}
-
-impl Backend {
-    fn new(address: SocketAddr) -> Arc<Self> {
-        let (ready, connections, carried, gone) = Default::default();
-        Arc::new(Self { address, ready, connections, carried, gone })
-    }
-}
-
-/// Counts a connection to a master for as long as it exists.
-struct CountedConnection<'b>(&'b Backend);
-
-impl<'b> CountedConnection<'b> {
-    fn count(backend: &'b Backend) -> Self {
-        backend.connections.fetch_add(1, Ordering::Relaxed);
-        Self(backend)
-    }
-}
-
-impl Drop for CountedConnection<'_> {
-    fn drop(&mut self) {
-        self.0.connections.fetch_sub(1, Ordering::Relaxed);
-    }
-}
 
 /// A front door, with the masters behind it.
 #[derive(Debug)]
@@ -110,7 +74,7 @@ impl FrontDoor {
             if backends.iter().all(|backend| backend.address != address) {
                 let backend = Backend::new(address);
                 backends.push(backend.clone());
-                tokio::spawn(probe(backend, self.tls.clone()));
+                tokio::spawn(backend.keep_probing(Probe::new(address, self.tls.clone())));
             }
         }
     }
@@ -172,32 +136,14 @@ pub fn serve(
     })
 }
 
-async fn probe(backend: Arc<Backend>, tls: Arc<ClientConfig>) {
-    let mut tick = tokio::time::interval(PROBE_INTERVAL);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut probe = Probe::new(backend.address, tls);
-    while !backend.gone.load(Ordering::Relaxed) {
-        tick.tick().await;
-        let ready = probe.get("/readyz", PROBE_LIMIT).await.is_some();
-        if backend.ready.swap(ready, Ordering::Relaxed) != ready {
-            tracing::info!(master = %backend.address, ready, "readiness changed");
-        }
-    }
-}
-
-/// The order in which to try the masters: ready ones first, then by load.
-fn order(backends: &[Arc<Backend>]) -> Vec<Arc<Backend>> {
-    let mut order = backends.to_vec();
-    order.sort_by_key(|backend| (!backend.ready.load(Ordering::Relaxed), backend.connections.load(Ordering::Relaxed)));
-    order
-}
-
 /// Relays a client's connection to a master that answers.
 async fn forward(mut client: TcpStream, door: Arc<FrontDoor>) {
     if tcp::set_options(&client).is_err() {
         return;
     }
     let Some(mut client_hello) = ClientHello::read(&mut client).await else { return };
+    let backends = door.backends.read().clone();
+    join_all(backends.iter().map(|backend| backend.refresh())).await;
     for limit in REPLY_LIMITS {
         let mut is_anyone_there = false;
         let tried = order(&door.backends.read());
@@ -265,24 +211,6 @@ mod tests {
 
     fn address(port: u16) -> SocketAddr {
         ([127, 0, 0, 1], port).into()
-    }
-
-    #[test]
-    fn ready_masters_with_few_connections_come_first() {
-        let backend = |port, ready, connections| {
-            Arc::new(Backend {
-                address: address(port),
-                ready: AtomicBool::new(ready),
-                connections: AtomicUsize::new(connections),
-                carried: AtomicU64::new(0),
-                gone: AtomicBool::new(false),
-            })
-        };
-        let ports: Vec<u16> = order(&[backend(1, false, 0), backend(2, true, 5), backend(3, true, 2)])
-            .iter()
-            .map(|backend| backend.address.port())
-            .collect();
-        assert_eq!(ports, [3, 2, 1]);
     }
 
     #[tokio::test]

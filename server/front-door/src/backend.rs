@@ -1,0 +1,176 @@
+//! A master behind the front door: its readiness, and its connections.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use trireme_net::readiness::Probe;
+
+/// Between two readiness probes of a master while clients connect: a stopped one gets no more connections after this.
+pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The same for a ready master while nobody connects, for the metrics. Probes would be a sixth of what an idle master costs.
+const REST_INTERVAL: Duration = Duration::from_secs(2);
+
+/// A master that does not answer a probe within this is not ready.
+pub(crate) const PROBE_LIMIT: Duration = Duration::from_secs(1);
+
+/// How long a client waits for a probe that is due. Then it goes by the last one.
+const REFRESH_LIMIT: Duration = Duration::from_millis(100);
+
+/// What asks a master whether it is ready.
+pub(crate) trait Readiness {
+    async fn is_ready(&mut self) -> bool;
+}
+
+impl Readiness for Probe {
+    async fn is_ready(&mut self) -> bool {
+        self.get("/readyz", PROBE_LIMIT).await.is_some()
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Backend {
+    pub(crate) address: SocketAddr,
+    pub(crate) ready: AtomicBool,
+    pub(crate) connections: AtomicUsize,
+    /// Connections relayed so far.
+    pub(crate) carried: AtomicU64,
+    /// Whether it has left the cluster.
+    pub(crate) gone: AtomicBool,
+    /// When the last probe ended.
+    probed_at: watch::Sender<Instant>,
+    /// Notified when a client connects.
+    wanted: Notify,
+}
+
+impl Backend {
+    pub(crate) fn new(address: SocketAddr) -> Arc<Self> {
+        let (ready, connections, carried, gone, wanted) = Default::default();
+        let probed_at = watch::Sender::new(Instant::now());
+        Arc::new(Self { address, ready, connections, carried, gone, probed_at, wanted })
+    }
+
+    /// Probes until the master has left the cluster.
+    pub(crate) async fn keep_probing(self: Arc<Self>, mut probe: impl Readiness) {
+        while !self.gone.load(Ordering::Relaxed) {
+            let begun = Instant::now();
+            let ready = probe.is_ready().await;
+            if self.ready.swap(ready, Ordering::Relaxed) != ready {
+                tracing::info!(master = %self.address, ready, "readiness changed");
+            }
+            self.probed_at.send_replace(Instant::now());
+            sleep_until(begun + PROBE_INTERVAL).await;
+            if self.ready.load(Ordering::Relaxed) {
+                let _ = timeout_at(begun + REST_INTERVAL, self.wanted.notified()).await;
+            }
+        }
+    }
+
+    /// For a client that connects: a master counts as ready only by a recent probe.
+    pub(crate) async fn refresh(&self) {
+        self.wanted.notify_one();
+        let mut probed_at = self.probed_at.subscribe();
+        let is_recent = |at: &Instant| !self.ready.load(Ordering::Relaxed) || at.elapsed() <= PROBE_INTERVAL;
+        let _ = timeout(REFRESH_LIMIT, probed_at.wait_for(is_recent)).await;
+    }
+}
+
+/// Counts a connection to a master for as long as it exists.
+pub(crate) struct CountedConnection<'b>(&'b Backend);
+
+impl<'b> CountedConnection<'b> {
+    pub(crate) fn count(backend: &'b Backend) -> Self {
+        backend.connections.fetch_add(1, Ordering::Relaxed);
+        Self(backend)
+    }
+}
+
+impl Drop for CountedConnection<'_> {
+    fn drop(&mut self) {
+        self.0.connections.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// The order in which to try the masters: ready ones first, then by load.
+pub(crate) fn order(backends: &[Arc<Backend>]) -> Vec<Arc<Backend>> {
+    let mut order = backends.to_vec();
+    order.sort_by_key(|backend| (!backend.ready.load(Ordering::Relaxed), backend.connections.load(Ordering::Relaxed)));
+    order
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    fn backend(port: u16) -> Arc<Backend> {
+        Backend::new(([127, 0, 0, 1], port).into())
+    }
+
+    /// A master, which answers as `answer` says, or never.
+    #[derive(Clone, Default)]
+    struct Master {
+        answer: Arc<parking_lot::Mutex<Option<bool>>>,
+        probes: Arc<AtomicUsize>,
+    }
+
+    impl Readiness for Master {
+        async fn is_ready(&mut self) -> bool {
+            self.probes.fetch_add(1, Ordering::Relaxed);
+            let answer = *self.answer.lock();
+            sleep(if answer.is_some() { Duration::from_millis(1) } else { PROBE_LIMIT }).await;
+            answer == Some(true)
+        }
+    }
+
+    fn probed(is_ready: bool) -> (Arc<Backend>, Master) {
+        let (backend, master) = (backend(1), Master::default());
+        *master.answer.lock() = Some(is_ready);
+        tokio::spawn(backend.clone().keep_probing(master.clone()));
+        (backend, master)
+    }
+
+    #[test]
+    fn ready_masters_with_few_connections_come_first() {
+        let backends = [(1, false, 0), (2, true, 5), (3, true, 2)].map(|(port, ready, connections)| {
+            let backend = backend(port);
+            backend.ready.store(ready, Ordering::Relaxed);
+            backend.connections.store(connections, Ordering::Relaxed);
+            backend
+        });
+        let ports: Vec<u16> = order(&backends).iter().map(|backend| backend.address.port()).collect();
+        assert_eq!(ports, [3, 2, 1]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_ready_master_that_nobody_wants_is_probed_rarely() {
+        for (is_ready, has_clients, expected) in [(true, false, 2), (true, true, 16), (false, false, 16)] {
+            let (backend, master) = probed(is_ready);
+            for _ in 0..39 {
+                sleep(Duration::from_millis(100)).await;
+                if has_clients {
+                    backend.refresh().await;
+                }
+            }
+            assert_eq!(master.probes.load(Ordering::Relaxed), expected, "ready {is_ready}, clients {has_clients}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_client_after_a_rest_waits_for_a_probe() {
+        for (answer, is_ready, waited_ms) in [(Some(true), true, 1), (Some(false), false, 1), (None, true, 100)] {
+            let (backend, master) = probed(true);
+            sleep(Duration::from_secs(1)).await;
+            *master.answer.lock() = answer;
+            let begun = Instant::now();
+            backend.refresh().await;
+            let found = (backend.ready.load(Ordering::Relaxed), begun.elapsed().as_millis());
+            assert_eq!(found, (is_ready, waited_ms), "{answer:?}");
+        }
+    }
+}
