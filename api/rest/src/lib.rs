@@ -16,6 +16,7 @@ mod audit;
 mod authentication;
 mod authorization;
 pub mod bootstrap;
+mod boxed;
 mod config;
 mod connect;
 mod custom;

@@ -11,11 +11,13 @@ use axum::Router;
 use axum::body::HttpBody;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
+use futures::future::BoxFuture;
 use http::{Method, StatusCode, header};
 use panic_boundary::{Part, contain_future};
 
 use crate::access::filters::{self, Confirmed};
 use crate::authorization::request_info::RequestInfo;
+use crate::boxed::boxed;
 use crate::handlers::{review, watch_websocket};
 use crate::history::past::Past;
 use crate::history::{self, Moment};
@@ -32,12 +34,18 @@ use crate::{
 impl Api {
     /// All routes. Requests carry the client's [`Identity`] as an extension; without one they are anonymous.
     pub fn router(self: Arc<Self>) -> Router {
-        Router::new().fallback(counted).with_state(self)
+        Router::new().fallback(|State(api): State<Arc<Self>>, request| api.respond(request)).with_state(self)
+    }
+
+    /// Serves one request, as [`Api::router`] does.
+    #[inline(never)] // Boxed, to be compiled in this crate alone.
+    pub fn respond(self: Arc<Self>, request: Request) -> BoxFuture<'static, Response> {
+        boxed(|| counted(self, request))
     }
 }
 
 /// Serves a request and counts it.
-async fn counted(State(api): State<Arc<Api>>, request: Request) -> Response {
+async fn counted(api: Arc<Api>, request: Request) -> Response {
     let path = match info::decode(request.uri().path()) {
         Ok(path) => path.into_owned(),
         Err(refusal) => return refusal.into_response(),

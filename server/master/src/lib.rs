@@ -42,6 +42,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use trireme_api_port::catch_up::CatchUpGate;
 use trireme_api_port::client_authentication::{ApiTls, ClientAuthorities, ServerTls};
+use trireme_api_port::routes::Routes;
 use trireme_api_port::{https_server, middleware};
 use trireme_endpoints::monitoring::MasterStatus;
 use trireme_etcd_port::EtcdPort;
@@ -343,17 +344,17 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
         }
         tracing::info!(address = %api_listener.local_addr()?, "serving the API");
 
-        let router = match tracing.clone() {
-            Some(tracing) => middleware::trace(api.router, tracing),
-            None => api.router,
+        let routes = match tracing.clone() {
+            Some(tracing) => middleware::trace(api.router, tracing).into(),
+            None => Routes { router: api.router, api: kubernetes.clone() },
         };
         let (revocations, gate) = (node.revocations().clone(), CatchUpGate::of(node.status()));
         if let Some((listener, pair)) = second_api_port {
             let (_, tls) = watch::channel(ApiTls::build(&credentials.ca_pem, &pair, &access.authorities)?);
-            let (revocations, gate, router) = (revocations.clone(), gate.clone(), router.clone());
-            tasks.spawn_server(|stop| https_server::serve(listener, tls, revocations, gate, router, stop));
+            let (revocations, gate, routes) = (revocations.clone(), gate.clone(), routes.clone());
+            tasks.spawn_server(|stop| https_server::serve(listener, tls, revocations, gate, routes, stop));
         }
-        tasks.spawn_server(|stop| https_server::serve(api_listener, tls, revocations, gate, router, stop));
+        tasks.spawn_server(|stop| https_server::serve(api_listener, tls, revocations, gate, routes, stop));
         if let Some(port) = etcd {
             let member = EtcdMember { node: node.clone(), data_dir: data_dir.clone() };
             let etcd_api =

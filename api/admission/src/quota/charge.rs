@@ -7,15 +7,16 @@ use api_kinds::pod::requests::Resources;
 use api_types::View;
 use api_types::core::{Pod, ResourceQuota};
 
-use super::usage::{counts, usage};
-use super::{pod_usage, scopes};
+use super::pod_usage::Unspecified;
+use super::scopes;
+use super::usage::{Usage, counts};
 use crate::review::{Refusal, require};
 
 /// The creation or update of an object.
 #[derive(Clone, Copy, Debug)]
 pub struct Write<'a> {
     /// Its kind.
-    pub kind: &'a Kind,
+    pub kind: &'static Kind,
     /// Empty for the object itself.
     pub subresource: &'a str,
     /// The object as it is to be.
@@ -37,43 +38,90 @@ impl Write<'_> {
     }
 }
 
-/// Whether a quota limits anything that the object of a write may use.
-pub fn binds(quota: &Value, write: &Write<'_>) -> bool {
-    let quota = ResourceQuota::of(quota);
-    quota.status().hard().keys().any(|name| counts(write.kind, name)) && scopes::contain(quota, write.kind, write.new)
+/// All that quotas ask of a write. It is read once, however often the write is charged.
+#[derive(Debug)]
+pub struct Demand {
+    new: Usage,
+    old: Option<Usage>,
+    unspecified: Unspecified,
+    /// A status reports what has happened already, and is never refused.
+    is_status: bool,
 }
 
-/// The `status.used` of a quota after a write; `None` when it stays. A quota binds by `status.hard`, which its controller sets.
-pub fn charge(quota: &Value, write: &Write<'_>, now_us: i64) -> Result<Option<Resources>, Refusal> {
-    if !binds(quota, write) {
-        return Ok(None);
+impl Demand {
+    /// Reads the objects of a write.
+    pub fn of(write: &Write<'_>, now_us: i64) -> Self {
+        let Write { kind, subresource, new, old } = *write;
+        Self {
+            new: Usage::of(kind, new, now_us),
+            old: old.map(|old| Usage::of(kind, old, now_us)),
+            unspecified: if kind.is(&POD) { Unspecified::of(Pod::of(new)) } else { Unspecified::default() },
+            is_status: subresource == "status",
+        }
     }
-    let quota = ResourceQuota::of(quota);
-    let (name, kind) = (quota.metadata().name(), write.kind);
-    let hard: Resources =
-        Resources::from(quota.status().hard()).iter().filter(|(name, _)| counts(kind, name)).collect();
-    if kind.is(&POD) {
-        let lacks: Vec<String> =
-            hard.iter().filter_map(|(name, _)| pod_usage::unspecified(Pod::of(write.new), name)).collect();
+
+    /// Whether a quota limits anything that the object may use. A quota binds by `status.hard`, which its controller sets.
+    pub fn is_bound_by(&self, quota: &ResourceQuota) -> bool {
+        quota.status().hard().keys().any(|name| counts(self.new.kind, name)) && self.new.subject.is_under(quota)
+    }
+}
+
+/// A quota with its amounts parsed, to which writes are charged.
+#[derive(Debug)]
+pub struct Account {
+    quota: ResourceQuota,
+    hard: Resources,
+    used: Resources,
+    has_changed: bool,
+}
+
+impl Account {
+    /// Opens a quota.
+    pub fn of(quota: &ResourceQuota) -> Self {
+        let [hard, used] = [quota.status().hard(), quota.status().used()].map(Resources::from);
+        Self { quota: quota.clone(), hard, used, has_changed: false }
+    }
+
+    /// What a write would add to the usage, if there is room for it.
+    pub fn price(&self, demand: &Demand) -> Result<Resources, Refusal> {
+        let Self { quota, hard, used, .. } = self;
+        if !demand.is_bound_by(quota) {
+            return Ok(Resources::default());
+        }
+        let name = quota.metadata().name();
+        let limited = || hard.iter().map(|(name, _)| name).filter(|name| counts(demand.new.kind, name));
+        let lacks: Vec<String> = limited().filter_map(|name| demand.unspecified.under(name)).collect();
         require!(lacks.is_empty(), "failed quota: {name}: must specify {}", lacks.join("; "));
+        let unknown: Vec<&str> = limited().filter(|name| used.get(name).is_none()).collect();
+        require!(unknown.is_empty(), "status unknown for quota: {name}, resources: {}", unknown.join(","));
+
+        let before = demand.old.as_ref().map(|old| old.under(quota, hard)).unwrap_or_default();
+        let requested = increase(&before, &demand.new.under(quota, hard));
+        let too_large =
+            requested.iter().filter(|(name, amount)| used.get(name).map(|used| used.plus(*amount)) > hard.get(name));
+        let exceeded: Vec<&str> = too_large.map(|(name, _)| name).collect();
+        if !exceeded.is_empty() && !demand.is_status {
+            let [requested, used, hard] = [&requested, used, hard].map(|list| show(list, &exceeded));
+            return Err(Refusal::Forbidden(format!(
+                "exceeded quota: {name}, requested: {requested}, used: {used}, limited: {hard}"
+            )));
+        }
+        Ok(requested)
     }
-    let used = Resources::from(quota.status().used());
-    let unknown: Vec<&str> = hard.iter().map(|(name, _)| name).filter(|name| used.get(name).is_none()).collect();
-    require!(unknown.is_empty(), "status unknown for quota: {name}, resources: {}", unknown.join(","));
-    let before = write.old.map(|old| usage(quota.json(), &hard, kind, old, now_us)).unwrap_or_default();
-    let requested = increase(&before, &usage(quota.json(), &hard, kind, write.new, now_us));
-    let mut total = used.clone();
-    total.add(&requested);
-    let exceeded: Vec<&str> =
-        requested.iter().map(|(name, _)| name).filter(|name| total.get(name) > hard.get(name)).collect();
-    // A status reports what has happened already.
-    if !exceeded.is_empty() && write.subresource != "status" {
-        let [requested, used, hard] = [&requested, &used, &hard].map(|list| show(list, &exceeded));
-        return Err(Refusal::Forbidden(format!(
-            "exceeded quota: {name}, requested: {requested}, used: {used}, limited: {hard}"
-        )));
+
+    /// Adds a [price](Account::price) to the usage.
+    pub fn charge(&mut self, price: &Resources) {
+        self.used.add(price);
+        self.has_changed |= !price.is_empty();
     }
-    Ok((!requested.is_empty()).then_some(total))
+
+    /// The quota with its new usage; `None` when that has stayed.
+    pub fn close(mut self) -> Option<ResourceQuota> {
+        self.has_changed.then(|| {
+            self.quota.status_mut().set_used(self.used.to_list());
+            self.quota
+        })
+    }
 }
 
 pub(super) fn increase(before: &Resources, after: &Resources) -> Resources {

@@ -6,7 +6,7 @@ use api_types::core::{ResourceQuota, ScopedResourceSelectorRequirement as Expres
 use api_types::quantity::Quantity;
 
 use super::charge::{Write, increase};
-use super::scopes;
+use super::scopes::{self, Subject};
 use super::usage::{counts, of_object};
 use crate::review::{Refusal, require};
 use crate::settings::LimitedResource;
@@ -26,10 +26,11 @@ pub(crate) fn check_coverage(
         return Ok(());
     }
     used.set(format!("count/{}.{}", kind.plural, kind.group).trim_end_matches('.'), Quantity::from_value(1));
+    let subject = Subject::of(kind, new);
     let is_limited = |name: &str| limited.iter().flat_map(|one| &one.match_contains).any(|part| name.contains(part));
     let is_covered = |name: &str| {
         let has_limit = |quota: &&ResourceQuota| Resources::from(quota.status().hard()).get(name).is_some();
-        quotas.iter().filter(has_limit).any(|quota| scopes::contain(quota, kind, new))
+        quotas.iter().filter(has_limit).any(|quota| subject.is_under(quota))
     };
     let names = used.iter().filter(|(name, amount)| amount.sign().is_gt() && counts(kind, name)).map(|(name, _)| name);
     let mut uncovered: Vec<&str> = names.filter(|name| is_limited(name) && !is_covered(name)).collect();
@@ -38,11 +39,10 @@ pub(crate) fn check_coverage(
 
     let has_quota = |wanted: &Expression| {
         let mut all = quotas.iter().flat_map(scopes::of);
-        all.any(|(scope, expression)| scope == wanted.scope_name() && scopes::contains(scope, expression, kind, new))
+        all.any(|(scope, expression)| scope == wanted.scope_name() && subject.is_in(scope, expression))
     };
     let wanted = limited.iter().flat_map(|one| &one.match_scopes).map(Expression::of);
-    let uncovered =
-        wanted.filter(|wanted| scopes::contains(wanted.scope_name(), wanted, kind, new) && !has_quota(wanted));
+    let uncovered = wanted.filter(|wanted| subject.is_in(wanted.scope_name(), wanted) && !has_quota(wanted));
     let uncovered: Vec<String> = uncovered.map(show).collect();
     if uncovered.is_empty() {
         return Ok(());

@@ -8,10 +8,10 @@ mod scopes;
 mod usage;
 
 pub use api_kinds::pod::requests::Resources;
-pub use charge::{Write, binds, charge};
+pub use charge::{Account, Demand, Write};
 pub(crate) use coverage::check_coverage;
 pub use pod_usage::abandoned_at_us;
-pub use usage::{counts, depends_on_content, usage};
+pub use usage::{Usage, counts, depends_on_content};
 
 /// An annotation of a quota: the number of its charges whose objects are still being written. A count would overlook them.
 pub const PENDING_CHARGES: &str = "trireme.io/pending-charges";

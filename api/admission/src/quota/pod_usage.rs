@@ -48,17 +48,33 @@ pub(super) fn of(pod: &Pod, now_us: i64) -> Resources {
     usage
 }
 
-/// Under a quota on processor or memory every container must state its amount. Returns those that do not: `cpu for: a,b`.
-pub(super) fn unspecified(pod: &Pod, name: &str) -> Option<String> {
-    let (spec, (list, resource)) = (pod.spec(), split(name));
-    let has_pod_level = !spec.resources().requests().is_empty() || !spec.resources().limits().is_empty();
-    if has_pod_level || !matches!(resource, "cpu" | "memory") {
-        return None;
+/// Under a quota on processor or memory every container must state its amount. These are the names of those that do not, by
+/// list and resource.
+#[derive(Debug, Default)]
+pub(super) struct Unspecified(Vec<((&'static str, &'static str), String)>);
+
+impl Unspecified {
+    pub(super) fn of(pod: &Pod) -> Self {
+        let (spec, mut found) = (pod.spec(), Vec::new());
+        if !spec.resources().requests().is_empty() || !spec.resources().limits().is_empty() {
+            return Self(found);
+        }
+        for list in [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS] {
+            for resource in ["cpu", "memory"] {
+                let containers = spec.containers().iter().chain(spec.init_containers());
+                let lacking = containers.filter(|container| !container.resources().get(list).contains_key(resource));
+                let mut names: Vec<&str> = lacking.map(|container| container.name()).collect();
+                names.sort_unstable();
+                if !names.is_empty() {
+                    found.push(((list.name(), resource), names.join(",")));
+                }
+            }
+        }
+        Self(found)
     }
-    let list = if list == "limits" { ResourceRequirements::LIMITS } else { ResourceRequirements::REQUESTS };
-    let containers = spec.containers().iter().chain(spec.init_containers());
-    let lacking = containers.filter(|container| !container.resources().get(list).contains_key(resource));
-    let mut names: Vec<&str> = lacking.map(|container| container.name()).collect();
-    names.sort_unstable();
-    (!names.is_empty()).then(|| format!("{name} for: {}", names.join(",")))
+
+    /// Those that lack what a quota names: `cpu for: a,b`.
+    pub(super) fn under(&self, name: &str) -> Option<String> {
+        self.0.iter().find(|(lacked, _)| *lacked == split(name)).map(|(_, names)| format!("{name} for: {names}"))
+    }
 }

@@ -1,6 +1,6 @@
 //! The scopes of a quota, which narrow it to some pods or claims.
 
-use api_json::Value;
+use api_json::{Text, Value};
 use api_kinds::Kind;
 use api_kinds::pod::qos_class;
 use api_types::View;
@@ -9,9 +9,58 @@ use api_types::core::{
     ScopedResourceSelectorRequirement as Expression,
 };
 
-/// Whether an object is within all scopes of a quota.
-pub(super) fn contain(quota: &ResourceQuota, kind: &Kind, object: &Value) -> bool {
-    of(quota).all(|(scope, expression)| contains(scope, expression, kind, object))
+/// What scopes ask of an object.
+#[derive(Debug)]
+pub(super) enum Subject {
+    Pod { is_terminating: bool, is_best_effort: bool, crosses_namespaces: bool, priority_class: Text },
+    VolumeClaim { attributes_classes: [Text; 3] },
+    Other,
+}
+
+impl Subject {
+    pub(super) fn of(kind: &Kind, object: &Value) -> Self {
+        match kind.builtin_name() {
+            "Pod" => {
+                let spec = Pod::of(object).spec();
+                Self::Pod {
+                    is_terminating: is_terminating(Pod::of(object)),
+                    is_best_effort: qos_class(spec.json()) == "BestEffort",
+                    crosses_namespaces: crosses_namespaces(spec.affinity()),
+                    priority_class: spec.priority_class_name().into(),
+                }
+            }
+            "PersistentVolumeClaim" => Self::VolumeClaim {
+                attributes_classes: attributes_classes(PersistentVolumeClaim::of(object)).map(Text::from),
+            },
+            _ => Self::Other,
+        }
+    }
+
+    /// Whether it is within all scopes of a quota.
+    pub(super) fn is_under(&self, quota: &ResourceQuota) -> bool {
+        of(quota).all(|(scope, expression)| self.is_in(scope, expression))
+    }
+
+    /// Whether it is within one scope.
+    pub(super) fn is_in(&self, scope: Option<ResourceQuotaScope>, expression: &Expression) -> bool {
+        match (self, scope) {
+            (Self::Pod { is_terminating, is_best_effort, crosses_namespaces, priority_class }, Some(scope)) => {
+                match scope {
+                    ResourceQuotaScope::Terminating => *is_terminating,
+                    ResourceQuotaScope::NotTerminating => !is_terminating,
+                    ResourceQuotaScope::BestEffort => *is_best_effort,
+                    ResourceQuotaScope::NotBestEffort => !is_best_effort,
+                    ResourceQuotaScope::PriorityClass => selects(expression, &[priority_class]),
+                    ResourceQuotaScope::CrossNamespacePodAffinity => *crosses_namespaces,
+                    ResourceQuotaScope::VolumeAttributesClass => false,
+                }
+            }
+            (Self::VolumeClaim { attributes_classes }, Some(ResourceQuotaScope::VolumeAttributesClass)) => {
+                selects(expression, &attributes_classes.each_ref().map(Text::as_str))
+            }
+            _ => false,
+        }
+    }
 }
 
 /// The scopes of a quota, each with the expression that narrows it.
@@ -21,37 +70,8 @@ pub(super) fn of(quota: &ResourceQuota) -> impl Iterator<Item = (Option<Resource
     plain.chain(expressions.map(|expression| (expression.scope_name(), expression)))
 }
 
-/// Whether an object is within one scope.
-pub(super) fn contains(
-    scope: Option<ResourceQuotaScope>,
-    expression: &Expression,
-    kind: &Kind,
-    object: &Value,
-) -> bool {
-    match (kind.builtin_name(), scope) {
-        ("Pod", Some(scope)) => contains_pod(scope, expression, Pod::of(object)),
-        ("PersistentVolumeClaim", Some(ResourceQuotaScope::VolumeAttributesClass)) => {
-            selects(expression, &attributes_classes(PersistentVolumeClaim::of(object)))
-        }
-        _ => false,
-    }
-}
-
 pub(super) fn is_terminating(pod: &Pod) -> bool {
     pod.spec().active_deadline_seconds().is_some()
-}
-
-fn contains_pod(scope: ResourceQuotaScope, expression: &Expression, pod: &Pod) -> bool {
-    let is_best_effort = || qos_class(pod.spec().json()) == "BestEffort";
-    match scope {
-        ResourceQuotaScope::Terminating => is_terminating(pod),
-        ResourceQuotaScope::NotTerminating => !is_terminating(pod),
-        ResourceQuotaScope::BestEffort => is_best_effort(),
-        ResourceQuotaScope::NotBestEffort => !is_best_effort(),
-        ResourceQuotaScope::PriorityClass => selects(expression, &[pod.spec().priority_class_name()]),
-        ResourceQuotaScope::CrossNamespacePodAffinity => crosses_namespaces(pod.spec().affinity()),
-        ResourceQuotaScope::VolumeAttributesClass => false,
-    }
 }
 
 /// The class that a claim asks for, the one that it has, and the one that it is being changed to.

@@ -8,7 +8,8 @@ use api_types::core::{PersistentVolumeClaim, Pod, ResourceQuota, Service, Servic
 use api_types::quantity::Quantity;
 use api_types::resource::{DeviceAllocationMode, ResourceClaim};
 
-use super::{pod_usage, scopes};
+use super::pod_usage;
+use super::scopes::Subject;
 use crate::claim::storage_class;
 
 const BY_STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
@@ -40,17 +41,33 @@ pub fn depends_on_content(kind: &Kind) -> bool {
     matches!(kind.builtin_name(), "Pod" | "Service" | "PersistentVolumeClaim" | "ResourceClaim")
 }
 
-/// What an object uses of the resources that `hard` names; nothing when it is outside of the quota's scopes.
-pub fn usage(quota: &Value, hard: &Resources, kind: &Kind, object: &Value, now_us: i64) -> Resources {
-    if !scopes::contain(ResourceQuota::of(quota), kind, object) {
-        return Resources::default();
+/// What an object uses, whichever quota counts it.
+#[derive(Debug)]
+pub struct Usage {
+    pub(super) kind: &'static Kind,
+    pub(super) subject: Subject,
+    amounts: Resources,
+}
+
+impl Usage {
+    /// Reads an object.
+    pub fn of(kind: &'static Kind, object: &Value, now_us: i64) -> Self {
+        Self { kind, subject: Subject::of(kind, object), amounts: of_object(kind, object, now_us) }
     }
-    let one = Quantity::from_value(1);
-    let own = of_object(kind, object, now_us);
-    let limited = hard.iter().filter(|(name, _)| counts(kind, name));
-    limited
-        .filter_map(|(name, _)| Some((name, if name.starts_with("count/") { one } else { own.get(name)? })))
-        .collect()
+
+    /// What it uses of the resources that `hard` names; nothing when it is outside of the quota's scopes.
+    pub fn under(&self, quota: &ResourceQuota, hard: &Resources) -> Resources {
+        if !self.subject.is_under(quota) {
+            return Resources::default();
+        }
+        let one = Quantity::from_value(1);
+        let limited = hard.iter().filter(|(name, _)| counts(self.kind, name));
+        limited
+            .filter_map(|(name, _)| {
+                Some((name, if name.starts_with("count/") { one } else { self.amounts.get(name)? }))
+            })
+            .collect()
+    }
 }
 
 /// All that an object uses, but for its `count/…`.

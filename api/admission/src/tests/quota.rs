@@ -5,7 +5,7 @@ use api_types::View;
 
 use super::{kind, pod};
 use crate::Refusal;
-use crate::quota::{Resources, Write, charge, usage};
+use crate::quota::{Account, Demand, Resources, Usage, Write};
 
 fn cpu(amount: &str) -> Value {
     json!({"resources": {"requests": {"cpu": amount}}})
@@ -13,7 +13,11 @@ fn cpu(amount: &str) -> Value {
 
 fn used(spec: &Value, plural: &str, object: &Value, name: &str) -> String {
     let hard = Resources::from(&[(name, "9")].into_iter().collect());
-    usage(&json!({"spec": spec}), &hard, kind(plural), object, 0).get(name).unwrap_or_default().to_string()
+    Usage::of(kind(plural), object, 0)
+        .under(View::of(&json!({"spec": spec})), &hard)
+        .get(name)
+        .unwrap_or_default()
+        .to_string()
 }
 
 #[test]
@@ -85,9 +89,14 @@ fn a_write_is_charged_what_it_adds() {
         (Some(cpu("2")), cpu("1"), ""),
     ] {
         let (old, new) = (old.map(|old| pod(json!({}), old)), &pod(json!({}), new));
-        let outcome = match charge(&quota, &Write { kind: kind("pods"), subresource: "", new, old: old.as_ref() }, 0) {
+        let demand = Demand::of(&Write { kind: kind("pods"), subresource: "", new, old: old.as_ref() }, 0);
+        let mut account = Account::of(View::of(&quota));
+        let outcome = match account.price(&demand) {
             Err(Refusal::Forbidden(message)) => message,
-            other => other.unwrap().map(|used| used.to_list().json().to_string()).unwrap_or_default(),
+            other => {
+                account.charge(&other.unwrap());
+                account.close().map(|quota| quota.status().used().json().to_string()).unwrap_or_default()
+            }
         };
         assert_eq!(outcome, expected);
     }

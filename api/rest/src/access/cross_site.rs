@@ -4,7 +4,6 @@
 //! request. Another site's page cannot read an answer, but it could write, and it could open a WebSocket.
 
 use axum::extract::Request;
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::header::{HOST, ORIGIN, UPGRADE, USER_AGENT};
 use http::uri::Authority;
@@ -18,13 +17,10 @@ const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 /// The host that the browser has asked a proxy for. Another site's page may not send headers of its own.
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 
-/// Middleware that refuses writes and upgrades which another origin's page has made.
-pub async fn refuse_cross_site(request: Request, next: Next) -> Response {
-    if is_forged(&request) {
-        let message = "a page of another origin may neither write nor open a WebSocket";
-        return Status::not_authorized(message.to_owned()).into_response();
-    }
-    next.run(request).await
+/// The refusal of a write or an upgrade which another origin's page has made.
+pub fn cross_site_refusal(request: &Request) -> Option<Response> {
+    let message = "a page of another origin may neither write nor open a WebSocket";
+    is_forged(request).then(|| Status::not_authorized(message.to_owned()).into_response())
 }
 
 fn is_forged(request: &Request) -> bool {

@@ -55,7 +55,9 @@ pub(crate) async fn apply<F: Future<Output = Result<Response, Status>>>(
     let answer = match (sender, annotations) {
         (Err(refusal), _) => Err(refusal),
         (Ok(sender), None) => filters.limit(sender, request, route).await,
-        (Ok(sender), Some(own)) => annotations::CURRENT.scope(own, filters.limit(sender, request, route)).await,
+        (Ok(sender), Some(own)) => {
+            annotations::CURRENT.scope(own, Box::pin(filters.limit(sender, request, route))).await
+        }
     };
     let mut response = match filters.record {
         Some(record) => record.respond(answer),

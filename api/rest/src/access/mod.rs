@@ -9,7 +9,7 @@ mod options;
 pub(crate) mod ttl_cache;
 pub(crate) mod webhook;
 
-pub use cross_site::refuse_cross_site;
+pub use cross_site::cross_site_refusal;
 pub use kubeconfig::{ConfigFiles, ReviewWebhook, Webhook, WebhookUsers};
 pub use options::{AccessOptions, Audit, AuditLog, RequestHeaders};
 

@@ -3,7 +3,8 @@
 use std::mem::take;
 use std::pin::pin;
 
-use api_json::Value;
+use api_admission::quota::Demand;
+use api_json::{Text, Value};
 use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::{Causes, meta};
 use api_schema::apply::{Writer, apply, managers_of_new};
@@ -15,11 +16,13 @@ use raft_state::{Expect, Refusal};
 
 use super::decode;
 use crate::admission::{self, Request};
+use crate::boxed::boxed;
 use crate::metrics::stage;
 use crate::request::{Context, RequestBody};
 use crate::response::table::Form;
 use crate::response::{json, warning};
-use crate::storage::codec;
+use crate::service_allocator::Allocations;
+use crate::storage::codec::{self, EncodedObject};
 use crate::storage::write::{WriteError, Written, metadata};
 use crate::{Api, Identity, Status, StatusReason, custom, service_allocator};
 
@@ -224,10 +227,51 @@ fn validate(api: &Api, context: &Context, object: &Value, warnings: &mut Vec<Str
 async fn try_create(
     api: &Api,
     request: Request<'_>,
-    mut object: Value,
+    object: Value,
     ownership: Ownership,
     warnings: &mut Vec<String>,
 ) -> Result<Written, WriteError> {
+    let prepared = boxed(|| prepare(api, request, object, ownership, warnings)).await;
+    let Prepared { name, encoded, demand, allocations } = prepared?;
+    let (context, name) = (request.context, name.as_str());
+    if context.dry_run {
+        allocations.release(api, context).await;
+        if let Some(entry) = api.store.snapshot().get(context.key(name).as_bytes()) {
+            return Err(WriteError::Refused(Refusal::Exists { mod_revision: entry.mod_revision }));
+        }
+        return Ok(Written { bytes: encoded.without_revision(), revision: 0, created: true, warnings: take(warnings) });
+    }
+    match admission::put(api, &Request::create(context, name), demand, Expect::Absent, &encoded).await {
+        Ok(revision) => {
+            custom::confirm_creation(api, context, name, revision).await?;
+            Ok(Written { bytes: encoded.at(revision), revision, created: true, warnings: take(warnings) })
+        }
+        Err(failure) => {
+            if !matches!(failure, WriteError::Final(_)) {
+                allocations.release(api, context).await;
+            }
+            Err(failure)
+        }
+    }
+}
+
+/// All that a creation holds while it waits for its commit. The object is freed before, so the next request finds that memory in the
+/// processor's cache.
+struct Prepared {
+    name: Text,
+    encoded: EncodedObject,
+    demand: Option<Box<Demand>>,
+    allocations: Allocations,
+}
+
+/// Everything from defaults to encoding.
+async fn prepare(
+    api: &Api,
+    request: Request<'_>,
+    mut object: Value,
+    ownership: Ownership,
+    warnings: &mut Vec<String>,
+) -> Result<Prepared, WriteError> {
     let Request { context, name, .. } = request;
     custom::check_creation(api, context, name).map_err(WriteError::Final)?;
     let (kind, ty, gates) = (context.kind, context.object_type(), &api.config.gates);
@@ -291,23 +335,5 @@ async fn try_create(
         .run_async(pin!(custom::encode(api, context, &object, managers.as_deref())))
         .await
         .map_err(WriteError::Final)?;
-    if context.dry_run {
-        allocations.release(api, context).await;
-        if let Some(entry) = api.store.snapshot().get(context.key(name).as_bytes()) {
-            return Err(WriteError::Refused(Refusal::Exists { mod_revision: entry.mod_revision }));
-        }
-        return Ok(Written { bytes: encoded.without_revision(), revision: 0, created: true, warnings: take(warnings) });
-    }
-    match admission::put(api, &request, &object, Expect::Absent, &encoded).await {
-        Ok(revision) => {
-            custom::confirm_creation(api, context, name, revision).await?;
-            Ok(Written { bytes: encoded.at(revision), revision, created: true, warnings: take(warnings) })
-        }
-        Err(failure) => {
-            if !matches!(failure, WriteError::Final(_)) {
-                allocations.release(api, context).await;
-            }
-            Err(failure)
-        }
-    }
+    Ok(Prepared { demand: admission::demand(api, &request, &object), name: name.into(), encoded, allocations })
 }

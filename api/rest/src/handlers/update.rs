@@ -201,7 +201,7 @@ async fn try_update(
         let put = Action::Put(encoded.payload(kind, key.as_bytes(), &*api.config.keyring));
         commit(&*api.store, api.as_heartbeat(command(context, key, expect, put)), context.deadline).await
     } else {
-        admission::put(api, &request, &new, expect, &encoded).await
+        admission::put(api, &request, admission::demand(api, &request, &new), expect, &encoded).await
     };
     match outcome {
         Ok(revision) => {

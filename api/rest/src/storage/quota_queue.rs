@@ -4,8 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use api_json::Value;
-use api_kinds::Kind;
+use api_admission::quota::Demand;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use raft_state::store::{ReadLevel, Store};
@@ -117,11 +116,8 @@ pub(crate) type Commit = Shared<BoxFuture<'static, Result<Revision, WriteError>>
 
 /// A write, with all that another request needs to charge and propose it.
 pub(crate) struct QueuedWrite {
-    pub(crate) kind: &'static Kind,
     pub(crate) namespace: String,
-    pub(crate) subresource: String,
-    pub(crate) new: Value,
-    pub(crate) old: Option<Value>,
+    pub(crate) demand: Box<Demand>,
     pub(crate) command: ObjectCommand,
     pub(crate) author: Author,
     pub(crate) bytes: usize,

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api_admission::quota::{PENDING_CHARGES, Resources, abandoned_at_us, counts, depends_on_content, usage};
+use api_admission::quota::{PENDING_CHARGES, Resources, Usage, abandoned_at_us, counts, depends_on_content};
 use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
@@ -107,16 +107,16 @@ impl Count {
         count
     }
 
-    fn add(&mut self, kind: &Kind, entry: &Entry, last: Option<&Self>, now: &Now) {
+    fn add(&mut self, kind: &'static Kind, entry: &Entry, last: Option<&Self>, now: &Now) {
         self.pause_until_us += PAUSE_PER_OBJECT_US;
         if !depends_on_content(kind) {
-            return self.used.add(&usage(self.quota.json(), &self.hard, kind, &Value::Null, now.wall_us));
+            return self.used.add(&Usage::of(kind, &Value::Null, now.wall_us).under(&self.quota, &self.hard));
         }
         let mut ends_at_us = None;
         let own = last.and_then(|last| last.known.get(&entry.mod_revision).cloned()).unwrap_or_else(|| {
             let object: Value = api_json::from_slice(&entry.value_without_managed_fields()).unwrap_or_default();
             ends_at_us = abandoned_at_us(&object).filter(|at| *at > now.wall_us);
-            Arc::new(usage(self.quota.json(), &self.hard, kind, &object, now.wall_us))
+            Arc::new(Usage::of(kind, &object, now.wall_us).under(&self.quota, &self.hard))
         });
         self.used.add(&own);
         match ends_at_us {

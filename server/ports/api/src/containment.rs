@@ -1,14 +1,12 @@
 //! Panic boundaries of the HTTP servers: a panic fails its request, and the connection and the process go on.
 
-use std::convert::Infallible;
-use std::pin::pin;
-
 use api_rest::Status;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use hyper::rt::Executor;
-use panic_boundary::{Part, contain_future};
+use panic_boundary::{Part, contain, contain_future};
 
 use crate::write_batching::OpenStreams;
 
@@ -24,14 +22,19 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for StreamExecutor {
 }
 
 /// The response of a handler, or an internal error in the client's protocol when it panics.
-pub async fn respond(
+pub fn respond<H: FnOnce() -> BoxFuture<'static, Response>>(
     is_grpc: bool,
-    handler: impl Future<Output = Result<Response, Infallible>>,
-) -> Result<Response, Infallible> {
-    contain_future(Part::Request, pin!(handler)).await.unwrap_or_else(|panic| {
-        Ok(match is_grpc {
+    handler: H,
+) -> impl Future<Output = Response> + use<H> {
+    let begun = contain(Part::Request, handler);
+    async move {
+        let ended = match begun {
+            Ok(response) => contain_future(Part::Request, response).await,
+            Err(panic) => Err(panic),
+        };
+        ended.unwrap_or_else(|panic| match is_grpc {
             true => tonic::Status::internal(panic.to_string()).into_http::<Body>(),
             false => Status::from(panic).into_response(),
         })
-    })
+    }
 }

@@ -1,13 +1,15 @@
 //! The HTTPS server of the API port: HTTP/1.1 and HTTP/2 on one listener, with the client's identity on every request.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-use axum::Router;
 use axum::body::Body;
+use axum::response::Response;
 use futures::future::BoxFuture;
+use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
@@ -16,7 +18,6 @@ use server_wire::rewrite::long_uri::{self, LongUriRewriter};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
-use tower::ServiceExt;
 use trireme_net::cork::cork;
 use trireme_net::graceful_shutdown::{self, LastAnswer, first_bytes};
 use trireme_net::{is_grpc, tcp};
@@ -26,6 +27,7 @@ use crate::client_authentication::ServerTls;
 use crate::connection_identity::ConnectionIdentity;
 use crate::containment::{self, StreamExecutor};
 use crate::drained_body::DrainedBody;
+use crate::routes::Routes;
 use crate::write_batching::OpenStreams;
 
 /// A client that does not finish its handshake within this is dropped.
@@ -55,13 +57,13 @@ pub fn serve(
     tls: watch::Receiver<Arc<dyn ServerTls>>,
     revocations: Revocations,
     gate: CatchUpGate,
-    router: Router,
+    routes: Routes,
     stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let connections = graceful_shutdown::accept(listener, stop.clone(), |socket| {
             let tls = tls.borrow().clone();
-            connection(socket, tls, revocations.clone(), gate.clone(), router.clone(), stop.clone())
+            connection(socket, tls, revocations.clone(), gate.clone(), routes.clone(), stop.clone())
         });
         connections.await.drain(DRAIN_LIMIT).await;
     })
@@ -72,7 +74,7 @@ async fn connection(
     tls: Arc<dyn ServerTls>,
     revocations: Revocations,
     gate: CatchUpGate,
-    router: Router,
+    routes: Routes,
     mut stop: watch::Receiver<bool>,
 ) -> Result<()> {
     tcp::set_options(&socket)?;
@@ -81,34 +83,8 @@ async fn connection(
     let (mut stream, client) = ConnectionIdentity::of(stream, &*tls, &revocations);
     let Some((protocol, first)) = first_bytes(&mut stream, HTTP1_IDLE_LIMIT, &mut stop).await? else { return Ok(()) };
     let last_answer = LastAnswer::new(protocol, &stop);
-    let service = router
-        .map_request(move |mut request: http::Request<hyper::body::Incoming>| {
-            let extensions = request.extensions_mut();
-            extensions.insert(address);
-            client.insert_into(extensions);
-            if let Some(query) = long_uri::restore(&mut request) {
-                request.extensions_mut().insert(api_rest::LongQuery(query));
-            }
-            api_rest::plain_path(&mut request);
-            request.map(|body| Body::new(DrainedBody(Body::new(body))))
-        })
-        .map_response(move |mut response| {
-            last_answer.mark(&mut response);
-            response
-        });
-    let service = service_fn(move |request: http::Request<hyper::body::Incoming>| {
-        let (is_grpc, service) = (is_grpc(&request), service.clone());
-        let held = gate.holds(request.uri().path()).then(|| Box::pin(gate.clone().refusal(is_grpc)));
-        async move {
-            // Before the request gets its identity: the certificate may turn out to be revoked.
-            if let Some(held) = held
-                && let Some(refusal) = held.await
-            {
-                return Ok(refusal);
-            }
-            containment::respond(is_grpc, service.oneshot(request)).await
-        }
-    });
+    let service = Arc::new(Service { routes, gate, address, client, last_answer });
+    let service = service_fn(move |request| service.clone().respond(request));
     let streams = OpenStreams::default();
     let mut builder = Builder::new(StreamExecutor(streams.clone()));
     builder
@@ -135,10 +111,46 @@ async fn connection(
         .map_err(|error| anyhow!(error))
 }
 
+/// What the requests of one connection share.
+struct Service {
+    routes: Routes,
+    gate: CatchUpGate,
+    address: SocketAddr,
+    client: ConnectionIdentity,
+    last_answer: LastAnswer,
+}
+
+impl Service {
+    /// hyper copies this future several times, so it is kept small.
+    async fn respond(self: Arc<Self>, mut request: http::Request<Incoming>) -> Result<Response, Infallible> {
+        let is_grpc = is_grpc(&request);
+        // Before the request gets its identity: the certificate may turn out to be revoked.
+        if self.gate.holds(request.uri().path())
+            && let Some(refusal) = Box::pin(self.gate.clone().refusal(is_grpc)).await
+        {
+            return Ok(refusal);
+        }
+        let extensions = request.extensions_mut();
+        extensions.insert(self.address);
+        self.client.insert_into(extensions);
+        let mut response = containment::respond(is_grpc, || {
+            if let Some(query) = long_uri::restore(&mut request) {
+                request.extensions_mut().insert(api_rest::LongQuery(query));
+            }
+            api_rest::plain_path(&mut request);
+            self.routes.respond(request.map(|body| Body::new(DrainedBody(Body::new(body)))))
+        })
+        .await;
+        self.last_answer.mark(&mut response);
+        Ok(response)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::future::ready;
 
+    use axum::Router;
     use axum::routing::get;
     use bytes::Bytes;
     use http_body_util::{BodyExt, Empty};
@@ -181,7 +193,7 @@ mod tests {
                 config,
                 Revocations::default(),
                 CatchUpGate::default(),
-                router,
+                router.into(),
                 stop.subscribe(),
             ));
             Self { address, ca_pem: authority.cert_pem, stop, ended }

@@ -21,7 +21,10 @@ pub fn impersonate(router: Router) -> Router {
 
 /// Refuses requests that a page of another site makes a browser send.
 pub fn refuse_cross_site(router: Router) -> Router {
-    router.layer(from_fn(api_rest::access::refuse_cross_site))
+    router.layer(from_fn(async |request: Request, next: Next| match api_rest::access::cross_site_refusal(&request) {
+        Some(refusal) => refusal,
+        None => next.run(request).await,
+    }))
 }
 
 /// Traces the requests that the sampler chooses.

@@ -207,3 +207,33 @@ async fn grpc_serves_custom_objects_by_rbac_while_leaders_die() -> Result<()> {
     assert_eq!(jane.get_object(get).await.unwrap_err().code(), Some(Code::NotFound));
     Ok(())
 }
+
+/// Requests for objects bypass the router, which has this guard for all other paths.
+#[test]
+fn another_site_writes_by_no_path() -> Result<()> {
+    if tests_skip::lacks(&["curl"]) {
+        return Ok(());
+    }
+    let cluster = Cluster::up(1, 0)?;
+    for (method, path, site, expected) in [
+        ("DELETE", "/api/v1/namespaces/none", "same-origin", "404"),
+        ("DELETE", "/api/v1/namespaces/none", "cross-site", "403"),
+        ("DELETE", "/apis/rbac.authorization.k8s.io/v1/clusterroles/none", "cross-site", "403"),
+        ("POST", "/trireme/reencrypt", "cross-site", "403"),
+        ("GET", "/api/v1/namespaces", "cross-site", "200"),
+    ] {
+        let output = Command::new("curl")
+            .args("-s -o /dev/null -w %{http_code} --cacert ca.crt --cert admin.crt --key admin.key".split(' '))
+            .args([
+                "-X",
+                method,
+                "-H",
+                &format!("sec-fetch-site: {site}"),
+                &format!("https://{}{path}", cluster.api(0)),
+            ])
+            .current_dir(cluster.dir())
+            .output()?;
+        assert_eq!(String::from_utf8(output.stdout)?, expected, "{method} {path}, {site}");
+    }
+    Ok(())
+}

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admission::quota::Write;
-use api_json::Value;
+use api_admission::quota::Demand;
 use futures::FutureExt;
 use raft_state::{Command, Expect, ObjectCommand, Revision, Snapshot};
 use tokio::time::Instant;
@@ -25,17 +24,14 @@ const DEADLINES_APART_MAX: Duration = Duration::from_secs(1);
 pub(super) async fn put(
     api: &Api,
     request: &Request<'_>,
-    object: &Value,
+    demand: Box<Demand>,
     command: ObjectCommand,
     bytes: usize,
 ) -> Result<Revision, WriteError> {
     let (context, queue) = (request.context, api.quota_queues.of(&request.context.namespace));
     let offered = queue.join(QueuedWrite {
-        kind: context.kind,
         namespace: context.namespace.clone(),
-        subresource: request.subresource.to_owned(),
-        new: object.clone(),
-        old: request.old.cloned(),
+        demand,
         command,
         author: author(context),
         bytes,
@@ -49,7 +45,7 @@ pub(super) async fn put(
         return outcome;
     }
     turn.yield_to_other_masters(&*api.store, context.deadline).await?;
-    let (mut ledger, mut takes_others) = (Ledger::current(api, request, object).await?, true);
+    let (mut ledger, mut takes_others) = (Ledger::current(api, request, &own.demand).await?, true);
     loop {
         let others = if takes_others { queue.waiting() } else { Vec::new() };
         let writes = gather(api, &mut ledger, &own, others);
@@ -68,7 +64,7 @@ pub(super) async fn put(
             }
         }
         // The refused command has confirmed this snapshot. During another round there could be room again, for another lost race.
-        ledger = Ledger::at(api, request, object, &api.store.snapshot()).map_err(WriteError::OnSnapshot)?;
+        ledger = Ledger::at(request, &own.demand, &api.store.snapshot()).map_err(WriteError::OnSnapshot)?;
     }
 }
 
@@ -79,16 +75,14 @@ fn gather(
     first: &Arc<QueuedWrite>,
     others: Vec<Arc<QueuedWrite>>,
 ) -> Vec<Arc<QueuedWrite>> {
-    let (snapshot, now_us) = (api.store.snapshot(), api.now_us());
+    let snapshot = api.store.snapshot();
     let (mut writes, mut bytes) = (vec![first.clone()], first.bytes);
     for other in others {
-        let write =
-            Write { kind: other.kind, subresource: &other.subresource, new: &other.new, old: other.old.as_ref() };
         if bytes + other.bytes <= BYTES_MAX
             && are_alike(first, &other)
             && writes.iter().all(|taken| taken.command.key != other.command.key)
             && is_expected(&other.command, &snapshot)
-            && ledger.add(&write, now_us).is_ok()
+            && ledger.add(&other.demand).is_ok()
         {
             bytes += other.bytes;
             writes.push(other);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api_admission::Refusal;
-use api_admission::quota::{Write, binds, charge};
+use api_admission::quota::{Account, Demand, Write};
 use api_json::Value;
 use api_kinds::core::resource_quota::RESOURCE_QUOTA;
 use api_types::View;
@@ -17,60 +17,57 @@ use crate::storage::write::WriteError;
 use crate::storage::{cached_forms, codec};
 use crate::{Api, Status};
 
-/// Each quota, and whether its usage has changed.
-#[derive(Default)]
-pub(super) struct Ledger(Vec<(Charge, bool)>);
+/// Each quota as it is stored, and with the writes so far.
+pub(super) struct Ledger(Vec<(Arc<Entry>, Account)>);
 
 impl Ledger {
     /// The quotas of a snapshot, with a request's write.
-    pub(super) fn at(api: &Api, request: &Request<'_>, new: &Value, snapshot: &Snapshot) -> Result<Self, Status> {
-        let (mut ledger, write) = Self::before(api, request, new, snapshot);
-        ledger.add(&write, api.now_us()).map_err(|refusal| request.refused(refusal))?;
+    pub(super) fn at(request: &Request<'_>, demand: &Demand, snapshot: &Snapshot) -> Result<Self, Status> {
+        let prefix = RESOURCE_QUOTA.key(&request.context.namespace, "");
+        let quotas = snapshot.range(prefix.as_bytes(), None);
+        let mut ledger = Self(quotas.map(|entry| (entry.clone(), Account::of(quota_of(entry)))).collect());
+        ledger.add(demand).map_err(|refusal| request.refused(refusal))?;
         Ok(ledger)
     }
 
-    /// Whether a request's write may be charged or refused. A creation that a quota binds nearly always is, so it is counted only once.
-    pub(super) fn is_needed(api: &Api, request: &Request<'_>, new: &Value) -> bool {
-        let (mut ledger, write) = Self::before(api, request, new, &api.store.snapshot());
-        ledger.0.iter().any(|(own, _)| binds(own.quota.json(), &write))
-            && (write.old.is_none() || ledger.add(&write, api.now_us()).is_err() || !ledger.charges().is_empty())
-    }
-
-    fn before<'a>(api: &Api, request: &Request<'a>, new: &'a Value, snapshot: &Snapshot) -> (Self, Write<'a>) {
-        let write = Write { kind: request.context.kind, subresource: request.subresource, new, old: request.old };
-        if !write.may_consume() || !api.config.admission.is_enabled("ResourceQuota") {
-            return (Self::default(), write);
-        }
-        let prefix = RESOURCE_QUOTA.key(&request.context.namespace, "");
-        (Self(snapshot.range(prefix.as_bytes(), None).map(|entry| (Charge::over(entry), false)).collect()), write)
-    }
-
     /// As [`Ledger::at`] this member's snapshot; but only a snapshot that a quorum has confirmed may refuse.
-    pub(super) async fn current(api: &Api, request: &Request<'_>, new: &Value) -> Result<Self, WriteError> {
-        if let Ok(ledger) = Self::at(api, request, new, &api.store.snapshot()) {
+    pub(super) async fn current(api: &Api, request: &Request<'_>, demand: &Demand) -> Result<Self, WriteError> {
+        if let Ok(ledger) = Self::at(request, demand, &api.store.snapshot()) {
             return Ok(ledger);
         }
         let confirmed = current_snapshot(api, request).await;
-        confirmed.and_then(|snapshot| Self::at(api, request, new, &snapshot)).map_err(WriteError::OnSnapshot)
+        confirmed.and_then(|snapshot| Self::at(request, demand, &snapshot)).map_err(WriteError::OnSnapshot)
     }
 
     /// Charges a write to all quotas, or to none when one refuses it.
-    pub(super) fn add(&mut self, write: &Write<'_>, now_us: i64) -> Result<(), Refusal> {
-        let usages: Vec<_> =
-            self.0.iter().map(|(own, _)| charge(own.quota.json(), write, now_us)).collect::<Result<_, _>>()?;
-        for ((own, has_changed), used) in self.0.iter_mut().zip(usages) {
-            if let Some(used) = used {
-                own.quota.status_mut().set_used(used.to_list());
-                *has_changed = true;
-            }
-        }
+    pub(super) fn add(&mut self, demand: &Demand) -> Result<(), Refusal> {
+        let prices: Vec<_> = self.0.iter().map(|(_, account)| account.price(demand)).collect::<Result<_, _>>()?;
+        self.0.iter_mut().zip(&prices).for_each(|((_, account), price)| account.charge(price));
         Ok(())
     }
 
     /// The quotas that the writes use more of.
     pub(super) fn charges(self) -> Vec<Charge> {
-        self.0.into_iter().filter_map(|(charge, has_changed)| has_changed.then_some(charge)).collect()
+        self.0.into_iter().filter_map(|(over, account)| Some(Charge { over, quota: account.close()? })).collect()
     }
+}
+
+/// What a request's write asks of quotas, if one may charge or refuse it. A creation that a quota binds nearly always is charged.
+pub(crate) fn demand(api: &Api, request: &Request<'_>, new: &Value) -> Option<Box<Demand>> {
+    let write = Write { kind: request.context.kind, subresource: request.subresource, new, old: request.old };
+    if !write.may_consume() || !api.config.admission.is_enabled("ResourceQuota") {
+        return None;
+    }
+    let (snapshot, prefix) = (api.store.snapshot(), RESOURCE_QUOTA.key(&request.context.namespace, ""));
+    let mut quotas = snapshot.range(prefix.as_bytes(), None).peekable();
+    quotas.peek()?;
+    let demand = Box::new(Demand::of(&write, api.now_us()));
+    let is_free = || Ledger::at(request, &demand, &snapshot).is_ok_and(|ledger| ledger.charges().is_empty());
+    (quotas.any(|entry| demand.is_bound_by(quota_of(entry))) && (write.old.is_none() || !is_free())).then_some(demand)
+}
+
+fn quota_of(entry: &Entry) -> &ResourceQuota {
+    ResourceQuota::of(cached_forms::decoded(entry))
 }
 
 /// A changed quota, to be written over the version that it was made from.
@@ -81,7 +78,7 @@ pub(super) struct Charge {
 
 impl Charge {
     pub(super) fn over(entry: &Arc<Entry>) -> Self {
-        Self { over: entry.clone(), quota: ResourceQuota::of(cached_forms::decoded(entry)).clone() }
+        Self { over: entry.clone(), quota: quota_of(entry).clone() }
     }
 
     pub(super) fn command(&self, api: &Api, request: &Request<'_>) -> Result<ObjectCommand, WriteError> {

@@ -6,43 +6,42 @@ mod ledger;
 mod two_step;
 
 use api_admission::Operation;
+use api_admission::quota::Demand;
 use api_json::Value;
 use raft_state::{Action, Expect, ObjectCommand, Revision};
 
 use self::ledger::Ledger;
+pub(crate) use self::ledger::demand;
 use super::request::Request;
 use crate::storage::codec::EncodedObject;
 use crate::storage::write::{self, WriteError};
 use crate::{Api, Status};
 
-/// Writes an object, and charges it to the quotas of its namespace.
+/// Writes an object, and charges its [`demand`] to the quotas of its namespace.
 pub(crate) async fn put(
     api: &Api,
     request: &Request<'_>,
-    object: &Value,
+    demand: Option<Box<Demand>>,
     expect: Expect,
     encoded: &EncodedObject,
 ) -> Result<Revision, WriteError> {
     let context = request.context;
-    if !Ledger::is_needed(api, request, object) {
-        return write::put(api, context, request.name, expect, encoded).await;
-    }
+    let Some(demand) = demand else { return write::put(api, context, request.name, expect, encoded).await };
     let key = context.key(request.name);
     let action = Action::Put(encoded.payload(context.kind, key.as_bytes(), &*api.config.keyring));
     let command = ObjectCommand { key: key.into(), epoch: context.epoch, expect, action };
     if (api.config.all_know_atomic_writes)() {
-        Box::pin(batched::put(api, request, object, command, encoded.json.len())).await
+        Box::pin(batched::put(api, request, demand, command, encoded.json.len())).await
     } else {
-        Box::pin(two_step::put(api, request, object, command)).await
+        Box::pin(two_step::put(api, request, &demand, command)).await
     }
 }
 
 /// Refuses a dry run that would not fit.
 pub(super) fn check(api: &Api, request: &Request<'_>, object: &Value) -> Result<(), Status> {
     match (request.operation, request.subresource) {
-        (Operation::Create, "") | (Operation::Update, _) => {
-            Ledger::at(api, request, object, &api.store.snapshot()).map(drop)
-        }
+        (Operation::Create, "") | (Operation::Update, _) => demand(api, request, object)
+            .map_or(Ok(()), |demand| Ledger::at(request, &demand, &api.store.snapshot()).map(drop)),
         _ => Ok(()),
     }
 }

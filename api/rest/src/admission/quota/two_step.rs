@@ -1,8 +1,7 @@
 //! Quota charging in two steps, while a master of an earlier build may be a member: quotas are charged before the object is
 //! written, and their charges are pending in between.
 
-use api_admission::quota::PENDING_CHARGES;
-use api_json::Value;
+use api_admission::quota::{Demand, PENDING_CHARGES};
 use api_types::View;
 use api_types::meta::ObjectMeta;
 use raft_state::{Command, ObjectCommand, Revision};
@@ -16,13 +15,13 @@ use crate::storage::write::{WriteError, commit};
 pub(super) async fn put(
     api: &Api,
     request: &Request<'_>,
-    object: &Value,
+    demand: &Demand,
     put: ObjectCommand,
 ) -> Result<Revision, WriteError> {
     let mut turn = api.quota_queues.of(&request.context.namespace).turn().await;
     turn.yield_to_other_masters(&*api.store, request.context.deadline).await?;
     loop {
-        let charges = Ledger::current(api, request, object).await?.charges();
+        let charges = Ledger::current(api, request, demand).await?.charges();
         if let Some(revision) = try_put(api, request, charges, &put).await? {
             return Ok(revision);
         }
