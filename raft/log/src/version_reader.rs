@@ -4,15 +4,15 @@
 use std::fs::File;
 use std::num::NonZeroU64;
 use std::path::PathBuf;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 
-use raft_state::{Entry, Keyring, Refusal, Revision, RevisionKey, State};
+use raft_state::{Entry, Keyring, Refusal, Revision, RevisionKey, Siblings, State};
 use rocksdb::DB;
 use rocksdb::properties::LIVE_SST_FILES_SIZE;
 use rustix::fs::{Advice, fadvise};
 
 use crate::Error;
-use crate::huge_pages::HugePages;
+use crate::prefault::Prefault;
 use crate::scan::uncached_reads;
 use crate::state_format::{VERSIONS, family, parse_version_key, read_version, version_key};
 
@@ -25,8 +25,8 @@ const STRETCH_BYTES: u64 = 4 << 20;
 /// The kernel reads no more ahead for one advice than its window, which is 128 KiB by default.
 const ADVICE_BYTES: usize = 128 << 10;
 
-/// A state of so many bytes on disk is loaded into huge pages. A few of these stay partly empty.
-const HUGE_PAGES_BYTES_MIN: u64 = 64 << 20;
+/// A state of so many bytes on disk is loaded into prefaulted memory. A few MB of that stay empty.
+const PREFAULT_BYTES_MIN: u64 = 64 << 20;
 
 /// A reader hands over so many bytes at a time, and is so many batches ahead at most.
 const BATCH_BYTES: usize = 256 << 10;
@@ -50,7 +50,7 @@ impl Stretch {
 }
 
 enum Version {
-    Put(Entry),
+    Put(Arc<Entry>),
     Deletion(Box<[u8]>),
 }
 
@@ -63,17 +63,18 @@ pub(crate) fn load_all(db: &DB, state: &mut State) -> Result<(), Error> {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let count = cores.min(READERS_MAX).min(stretches.len());
     let bytes = db.property_int_value_cf(family(db, VERSIONS), LIVE_SST_FILES_SIZE)?.unwrap_or(0);
-    let huge_pages = &(bytes >= HUGE_PAGES_BYTES_MIN).then(HugePages::default);
     std::thread::scope(|scope| {
         let mut readers = Vec::new();
         for first in 0..count {
             let (sender, batches) = mpsc::sync_channel(BATCHES_AHEAD);
             let work = move || {
+                let prefault = (bytes >= PREFAULT_BYTES_MIN).then(Prefault::default);
+                let mut reader = Reader { db, keyring, siblings: Siblings::default(), prefault, batches: sender };
                 let mut own = (first..stretches.len()).step_by(count);
                 own.all(|at| {
                     stretches.get(at + count).into_iter().for_each(Stretch::prefetch);
                     let end = stretches.get(at + 1).map(|next| next.start);
-                    read(db, keyring, huge_pages.as_ref(), stretches[at].start, end, &sender)
+                    reader.read(stretches[at].start, end)
                 })
             };
             let reader = std::thread::Builder::new().name("load".to_owned()).spawn_scoped(scope, work);
@@ -84,12 +85,17 @@ pub(crate) fn load_all(db: &DB, state: &mut State) -> Result<(), Error> {
         for batches in readers.iter().cycle().take(stretches.len()) {
             for batch in batches {
                 let (versions, is_last) = batch?;
+                let mut entries = Vec::with_capacity(versions.len());
                 for version in versions {
                     match version {
-                        Version::Put(entry) => state.load_entry(entry),
-                        Version::Deletion(key) => state.load_deletion(&key),
+                        Version::Put(entry) => entries.push(entry),
+                        Version::Deletion(key) => {
+                            state.load_entries(entries.drain(..));
+                            state.load_deletion(&key);
+                        }
                     }
                 }
+                state.load_entries(entries);
                 if is_last {
                     break;
                 }
@@ -117,52 +123,57 @@ fn stretches(db: &DB) -> Result<Vec<Stretch>, Error> {
     Ok(stretches)
 }
 
-/// Reads one stretch; false when nothing more is to be read.
-fn read(
-    db: &DB,
-    keyring: &dyn Keyring,
-    huge_pages: Option<&HugePages>,
-    start: Revision,
-    end: Option<Revision>,
-    batches: &mpsc::SyncSender<Batch>,
-) -> bool {
-    let key_of = |revision| version_key(RevisionKey { revision, sub: 0 });
-    let mut options = uncached_reads();
-    if let Some(end) = end {
-        options.set_iterate_upper_bound(key_of(end));
-    }
-    let mut rows = db.raw_iterator_cf_opt(family(db, VERSIONS), options);
-    match start {
-        0 => rows.seek_to_first(),
-        _ => rows.seek(key_of(start)),
-    }
-    let mut next_batch = || -> Batch {
-        let (mut versions, mut bytes) = (Vec::new(), 0);
-        while let Some((key, stored)) = rows.item().filter(|_| bytes < BATCH_BYTES) {
-            let (at, record) = read_version(key, stored)?;
-            versions.push(match Entry::from_record(at, &record, keyring) {
-                Some(entry) => Version::Put(entry),
-                None if record.payload.is_none() => Version::Deletion(record.key.into()),
-                None => {
-                    let detail = format!("revision {}: {}", at.revision, Refusal::NotDecryptable);
-                    return Err(Error::Damaged { what: "the state", detail });
-                }
-            });
-            bytes += stored.len();
-            rows.next();
+/// One of the threads that read.
+struct Reader<'a> {
+    db: &'a DB,
+    keyring: &'a dyn Keyring,
+    siblings: Siblings,
+    prefault: Option<Prefault>,
+    batches: mpsc::SyncSender<Batch>,
+}
+
+impl Reader<'_> {
+    /// Reads one stretch; false when nothing more is to be read.
+    fn read(&mut self, start: Revision, end: Option<Revision>) -> bool {
+        let Self { db, keyring, siblings, prefault, batches } = self;
+        let key_of = |revision| version_key(RevisionKey { revision, sub: 0 });
+        let mut options = uncached_reads();
+        if let Some(end) = end {
+            options.set_iterate_upper_bound(key_of(end));
         }
-        if let (Some(pages), Some(Version::Put(entry))) = (huge_pages, versions.last()) {
-            pages.advise_after(&entry.value());
+        let mut rows = db.raw_iterator_cf_opt(family(db, VERSIONS), options);
+        match start {
+            0 => rows.seek_to_first(),
+            _ => rows.seek(key_of(start)),
         }
-        rows.status()?;
-        Ok((versions, !rows.valid()))
-    };
-    loop {
-        let batch = next_batch();
-        let is_last = batch.as_ref().ok().map(|(_, is_last)| *is_last);
-        match (batches.send(batch), is_last) {
-            (Ok(()), Some(false)) => {}
-            (sent, is_last) => return sent.is_ok() && is_last.is_some(),
+        let mut next_batch = || -> Batch {
+            let (mut versions, mut bytes) = (Vec::new(), 0);
+            while let Some((key, stored)) = rows.item().filter(|_| bytes < BATCH_BYTES) {
+                let (at, record) = read_version(key, stored)?;
+                versions.push(match Entry::from_record(at, &record, *keyring) {
+                    Some(entry) => Version::Put(siblings.share(entry)),
+                    None if record.payload.is_none() => Version::Deletion(record.key.into()),
+                    None => {
+                        let detail = format!("revision {}: {}", at.revision, Refusal::NotDecryptable);
+                        return Err(Error::Damaged { what: "the state", detail });
+                    }
+                });
+                bytes += stored.len();
+                rows.next();
+            }
+            if let (Some(prefault), Some(Version::Put(entry))) = (&mut *prefault, versions.last()) {
+                prefault.after(&entry.value());
+            }
+            rows.status()?;
+            Ok((versions, !rows.valid()))
+        };
+        loop {
+            let batch = next_batch();
+            let is_last = batch.as_ref().ok().map(|(_, is_last)| *is_last);
+            match (batches.send(batch), is_last) {
+                (Ok(()), Some(false)) => {}
+                (sent, is_last) => return sent.is_ok() && is_last.is_some(),
+            }
         }
     }
 }

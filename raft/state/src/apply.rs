@@ -71,13 +71,14 @@ impl State {
             self.load_deletion(&record.key);
             return Ok(());
         }
-        self.load_entry(Entry::from_record(at, record, &*self.keyring).ok_or(Refusal::NotDecryptable)?);
+        let entry = Entry::from_record(at, record, &*self.keyring).ok_or(Refusal::NotDecryptable)?;
+        self.live.put(self.siblings.share(entry));
         Ok(())
     }
 
-    /// As [`State::load_record`], with the entry of a version that is no deletion.
-    pub fn load_entry(&mut self, entry: Entry) {
-        self.live.put(self.siblings.share(entry));
+    /// As [`State::load_record`], with the entries of versions that are no deletions.
+    pub fn load_entries(&mut self, entries: impl IntoIterator<Item = Arc<Entry>>) {
+        self.live.put_all(entries);
     }
 
     /// As [`State::load_record`], with the key of a deletion.

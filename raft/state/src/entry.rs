@@ -15,7 +15,7 @@ use once_cell::race::OnceBox;
 use planted_bugs::planted;
 use xxhash_rust::xxh3::xxh3_128;
 
-pub(crate) use self::siblings::Siblings;
+pub use self::siblings::Siblings;
 use crate::Revision;
 use crate::keyring::Keyring;
 use crate::payload::Payload;
@@ -283,18 +283,7 @@ impl fmt::Debug for Entry {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-
-    struct NoKeys;
-
-    impl Keyring for NoKeys {
-        fn open(&self, _: &[u8], _: u32, _: &[u8; 12], _: &[u8]) -> Option<Bytes> {
-            None
-        }
-
-        fn seal(&self, _: &[u8], _: &[u8], _: u32) -> Payload {
-            unreachable!("nothing is sealed here")
-        }
-    }
+    use crate::keyring::NoKeys;
 
     pub(crate) fn entry(key: &str, payload: Payload, revision: Revision) -> Entry {
         let (key, payload) = (Bytes::from(key.to_owned()), Some(payload));

@@ -12,3 +12,18 @@ pub trait Keyring: Send + Sync + 'static {
     /// Encrypts an object's JSON with the newest key and a fresh nonce. Called before a proposal, never at apply.
     fn seal(&self, key: &[u8], json: &[u8], splice_at: u32) -> Payload;
 }
+
+/// The keyring of tests that encrypt nothing.
+#[cfg(test)]
+pub(crate) struct NoKeys;
+
+#[cfg(test)]
+impl Keyring for NoKeys {
+    fn open(&self, _: &[u8], _: u32, _: &[u8; 12], _: &[u8]) -> Option<Bytes> {
+        None
+    }
+
+    fn seal(&self, _: &[u8], _: &[u8], _: u32) -> Payload {
+        unreachable!("nothing is sealed here")
+    }
+}

@@ -40,7 +40,7 @@ pub use cluster_metadata::{ClusterMetadata, ClusterMetadataChange, JoinToken};
 pub use command::{
     Action, Attribution, Author, Command, CommandId, Expect, HistoryCommand, ObjectCommand, SequencedCommand,
 };
-pub use entry::Entry;
+pub use entry::{Entry, Siblings};
 pub use event::Event;
 pub use history::History;
 pub use keyring::Keyring;

@@ -1,5 +1,6 @@
 //! Snapshots: immutable views of the keyspace at one revision.
 
+use std::iter::Peekable;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::cluster_metadata::ClusterMetadata;
 use crate::entry::Entry;
-use crate::entry_tree::{self, EntryTree};
+use crate::entry_tree::{self, EntryTree, Gap};
 use crate::event::Event;
 use crate::keys::{KeyRange, RangeEnd};
 use crate::lease::Lease;
@@ -59,7 +60,7 @@ impl Snapshot {
     /// A view of some entries alone, as they were at a revision.
     pub fn of(revision: Revision, entries: impl IntoIterator<Item = Arc<Entry>>) -> Self {
         let mut snapshot = Self { scalars: Scalars { revision, ..Scalars::default() }, ..Self::default() };
-        entries.into_iter().for_each(|entry| snapshot.put(entry));
+        snapshot.put_all(entries);
         snapshot
     }
 
@@ -214,12 +215,28 @@ impl Snapshot {
     }
 
     pub(crate) fn put(&mut self, entry: Arc<Entry>) {
+        self.put_all([entry]);
+    }
+
+    pub(crate) fn put_all(&mut self, entries: impl IntoIterator<Item = Arc<Entry>>) {
+        let mut entries = entries.into_iter().peekable();
+        while let Some(entry) = entries.next() {
+            self.put_run(entry, &mut entries);
+        }
+    }
+
+    /// Puts an entry, and those of the next ones that follow it in its tree.
+    fn put_run(&mut self, entry: Arc<Entry>, next: &mut Peekable<impl Iterator<Item = Arc<Entry>>>) {
         self.scalars.hash = self.scalars.hash.wrapping_add(entry.digest);
-        let home = partition(&entry.key);
         let (key, lease) = (entry.key.clone(), entry.lease);
+        let home = partition(&key);
+        let mut following = |gap: Gap<'_>| {
+            let fits = |next: &Arc<Entry>| gap.contains(&next.key) && next.lease == 0 && partition(&next.key) == home;
+            next.next_if(fits).inspect(|next| self.scalars.hash = self.scalars.hash.wrapping_add(next.digest))
+        };
         let replaced = match self.partitions.get_mut(home) {
-            Some(entries) => entries.insert(entry),
-            None => self.partitions.entry(Bytes::copy_from_slice(home)).or_default().insert(entry),
+            Some(entries) => entries.insert(entry, &mut following),
+            None => self.partitions.entry(Bytes::copy_from_slice(home)).or_default().insert(entry, &mut following),
         };
         if let Some(replaced) = &replaced {
             self.scalars.hash = self.scalars.hash.wrapping_sub(replaced.digest);

@@ -56,20 +56,8 @@ impl State {
 mod tests {
     use std::sync::Arc;
 
-    use bytes::Bytes;
-
-    use crate::{Command, CommandId, Keyring, Outcome, Payload, SequencedCommand, State};
-
-    struct NoKeys;
-
-    impl Keyring for NoKeys {
-        fn open(&self, _key: &[u8], _key_id: u32, _nonce: &[u8; 12], _ciphertext: &[u8]) -> Option<Bytes> {
-            None
-        }
-        fn seal(&self, _key: &[u8], json: &[u8], _splice_at: u32) -> Payload {
-            Payload::Opaque(Bytes::copy_from_slice(json))
-        }
-    }
+    use crate::keyring::NoKeys;
+    use crate::{Command, CommandId, Outcome, SequencedCommand, State};
 
     fn apply(state: &mut State, sequence: u64, command: Command) -> Outcome {
         let id = CommandId { boot: 1, sequence };

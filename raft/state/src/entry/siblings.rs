@@ -21,15 +21,15 @@ const VALUE_BYTES_MAX: usize = 32 << 10;
 
 /// The latest base of each family and shape. Two that share a slot only share less.
 #[derive(Default)]
-pub(crate) struct Siblings(Vec<Weak<Entry>>);
+pub struct Siblings(Vec<Weak<Entry>>);
 
 impl Siblings {
     /// Makes a new entry a delta of a sibling, or else the base for the next ones.
-    pub(crate) fn share(&mut self, mut entry: Entry) -> Arc<Entry> {
+    pub fn share(&mut self, mut entry: Entry) -> Arc<Entry> {
         let length = entry.value_len();
         // A deleted Secret must not stay in memory as a base.
         let is_shareable = entry.spliced().is_some() && !entry.is_sealed() && length <= VALUE_BYTES_MAX;
-        let Some(family) = family(&entry.key).filter(|_| is_shareable) else { return Arc::new(entry) };
+        let Some(family) = is_shareable.then(|| family(&entry.key)).flatten() else { return Arc::new(entry) };
         self.0.resize(SLOTS, Weak::new());
         let slot = &mut self.0[xxh3_64_with_seed(family, (length / SHAPE_BYTES) as u64) as usize % SLOTS];
         // An object's own earlier version would stay in memory for it alone.

@@ -41,6 +41,21 @@ struct Branch {
     children: Vec<Arc<Node>>,
 }
 
+/// The keys between a new entry and the next one, or the end of its leaf.
+pub(crate) struct Gap<'a> {
+    above: &'a [u8],
+    below: Option<&'a [u8]>,
+}
+
+impl Gap<'_> {
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+        key > self.above && self.below.is_none_or(|below| key < below)
+    }
+}
+
+/// Gives a further entry to insert, whose key must lie in the gap.
+type Following<'a> = dyn FnMut(Gap<'_>) -> Option<Arc<Entry>> + 'a;
+
 impl EntryTree {
     pub(crate) fn len(&self) -> usize {
         self.len
@@ -61,10 +76,11 @@ impl EntryTree {
         }
     }
 
-    /// Returns the entry that had the same key.
-    pub(crate) fn insert(&mut self, entry: Arc<Entry>) -> Option<Arc<Entry>> {
+    /// Returns the entry that had the same key. Ascending keys need no search of their own: a new entry takes along those that
+    /// follow it, while its leaf has room.
+    pub(crate) fn insert(&mut self, entry: Arc<Entry>, following: &mut Following<'_>) -> Option<Arc<Entry>> {
         let root = self.root.get_or_insert_with(|| Arc::new(Node::Leaf(Vec::new())));
-        let replaced = Arc::make_mut(root).insert(entry);
+        let replaced = Arc::make_mut(root).insert(entry, None, &mut |gap| following(gap).inspect(|_| self.len += 1));
         if root.width() > WIDTH_MAX {
             let (separator, right) = Arc::make_mut(root).split();
             let children = vec![root.clone(), Arc::new(right)];
@@ -162,23 +178,31 @@ impl Node {
         }
     }
 
-    /// May leave this node too wide.
-    fn insert(&mut self, entry: Arc<Entry>) -> Option<Arc<Entry>> {
+    /// May leave this node too wide. Its keys are below `end`.
+    fn insert(&mut self, entry: Arc<Entry>, end: Option<&[u8]>, following: &mut Following<'_>) -> Option<Arc<Entry>> {
         match self {
             Self::Leaf(entries) => match search(entries, &entry.key) {
                 Ok(at) => Some(mem::replace(&mut entries[at], entry)),
-                Err(at) => {
-                    if entries.len() == entries.capacity() {
-                        // Doubling would leave half of the memory of leaves unused.
-                        entries.reserve_exact(WIDTH_MIN / 2);
+                Err(mut at) => {
+                    let mut next = Some(entry);
+                    while let Some(entry) = next {
+                        if entries.len() == entries.capacity() {
+                            // Doubling would leave half of the memory of leaves unused.
+                            entries.reserve_exact(WIDTH_MIN / 2);
+                        }
+                        entries.insert(at, entry);
+                        let gap =
+                            Gap { above: &entries[at].key, below: entries.get(at + 1).map(|next| &*next.key).or(end) };
+                        next = (entries.len() <= WIDTH_MAX).then(|| following(gap)).flatten();
+                        at += 1;
                     }
-                    entries.insert(at, entry);
                     None
                 }
             },
             Self::Branch(branch) => {
                 let at = branch.child_for(&entry.key);
-                let replaced = Arc::make_mut(&mut branch.children[at]).insert(entry);
+                let end = branch.separators.get(at).map(|separator| &**separator).or(end);
+                let replaced = Arc::make_mut(&mut branch.children[at]).insert(entry, end, following);
                 branch.split_if_wide(at);
                 replaced
             }

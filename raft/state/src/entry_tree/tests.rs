@@ -44,10 +44,16 @@ proptest! {
         let (mut tree, mut model) = (EntryTree::default(), BTreeMap::new());
         let mut clones = vec![(tree.clone(), model.clone())];
         for (revision, (is_insert, first, count, step)) in (2..).zip(runs) {
-            for number in (0..count).map(|index| (first + index * step) % KEYS) {
+            let mut numbers = (0..count).map(|index| (first + index * step) % KEYS).peekable();
+            while let Some(number) = numbers.next() {
                 if is_insert {
-                    let entry = entry(number, revision);
-                    prop_assert_eq!(tree.insert(entry.clone()), model.insert(key(number), entry));
+                    let expected = model.insert(key(number), entry(number, revision));
+                    let replaced = tree.insert(entry(number, revision), &mut |gap| {
+                        let number = numbers.next_if(|number| gap.contains(&key(*number)))?;
+                        assert_eq!(model.insert(key(number), entry(number, revision)), None);
+                        Some(entry(number, revision))
+                    });
+                    prop_assert_eq!(replaced, expected);
                 } else {
                     prop_assert_eq!(tree.remove(&key(number)), model.remove(&key(number)));
                 }
@@ -76,7 +82,7 @@ proptest! {
 #[test]
 fn a_tree_grows_and_shrinks_by_levels() {
     let mut tree = EntryTree::default();
-    (0..KEYS).for_each(|number| drop(tree.insert(entry(number, 2))));
+    (0..KEYS).for_each(|number| drop(tree.insert(entry(number, 2), &mut |_| None)));
     assert_eq!(check_shape(tree.root.as_ref().unwrap(), 2), 2);
     let full = tree.clone();
     assert!(tree.is_same(&full));
@@ -91,7 +97,7 @@ fn a_tree_grows_and_shrinks_by_levels() {
 fn a_replaced_entry_is_freed() {
     let mut tree = EntryTree::default();
     let entries: Vec<_> = (0..KEYS).map(|number| entry(number, 2)).collect();
-    entries.iter().for_each(|entry| drop(tree.insert(entry.clone())));
-    (0..KEYS).for_each(|number| drop(tree.insert(entry(number, 3))));
+    entries.iter().for_each(|entry| drop(tree.insert(entry.clone(), &mut |_| None)));
+    (0..KEYS).for_each(|number| drop(tree.insert(entry(number, 3), &mut |_| None)));
     assert!(entries.iter().all(|entry| Arc::strong_count(entry) == 1));
 }
