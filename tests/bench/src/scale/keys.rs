@@ -22,10 +22,12 @@ use crate::usage;
 const VALUE_BYTES: usize = 1024;
 /// Puts in a transaction while the store is filled.
 const AT_ONCE: u64 = 100;
+/// The first start finds a part of the files only on the disk, if the machine has dropped them from its cache.
+const STARTS: usize = 3;
 /// How long the writes are measured without another operation.
 const STEADY: Duration = Duration::from_secs(10);
-/// How long a watcher may take to receive the last events.
-const WATCH_LIMIT: Duration = Duration::from_secs(60);
+/// How long a watcher may take to receive the last events, and a killed member to end.
+const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
 fn key(number: u64) -> Bytes {
     format!("scale/{number:08}").into()
@@ -48,10 +50,11 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         ..Default::default()
     };
     let idle = idle_member(&cluster, &store)?;
-    let begun = Instant::now();
-    cluster.kill(idle)?;
-    start(&cluster, idle).await?;
-    println!("a member killed and started, without other load: {:.1} s until it serves", begun.elapsed().as_secs_f64());
+    let mut starts = Vec::new();
+    for _ in 0..STARTS {
+        starts.push(format!("{:.2}", restart(&cluster, idle).await?.as_secs_f64()));
+    }
+    println!("a member killed and started, without other load: {} s from its start until it serves", starts.join(", "));
     WriteLatencies::print_head("");
     let mut writes = OpenLoop { connections: writers, per_second, request: put, done: Arc::default() };
     writes.during(rest(STEADY)).await?.1.print("nothing else");
@@ -106,6 +109,22 @@ where
 async fn rest(duration: Duration) -> Result<()> {
     tokio::time::sleep(duration).await;
     Ok(())
+}
+
+/// Kills a member, and measures its start. That begins when the kernel has freed the old process, and with it its port.
+async fn restart(cluster: &Arc<Cluster>, name: &'static str) -> Result<Duration> {
+    let index = MEMBERS.iter().position(|member| *member == name).context("a member")?;
+    cluster.kill(name)?;
+    let mut tick = tokio::time::interval(Duration::from_millis(5));
+    let freed = async {
+        while std::net::TcpListener::bind(cluster.etcd(index)).is_err() {
+            tick.tick().await;
+        }
+    };
+    tokio::time::timeout(WAIT_LIMIT, freed).await.context("the killed member keeps its port")?;
+    let begun = Instant::now();
+    start(cluster, name).await?;
+    Ok(begun.elapsed())
 }
 
 /// Starts a member and waits until it serves.
@@ -202,7 +221,7 @@ impl Watchers {
         let begun = Instant::now();
         let least = || self.seen.iter().map(|seen| seen.load(Ordering::Relaxed)).min().unwrap_or(0);
         while least() < written {
-            ensure!(begun.elapsed() < WATCH_LIMIT, "a watcher has seen {} of {written} writes", least());
+            ensure!(begun.elapsed() < WAIT_LIMIT, "a watcher has seen {} of {written} writes", least());
             ensure!(!self.readers.iter().any(tokio::task::JoinHandle::is_finished), "a watcher has ended");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
