@@ -12,6 +12,8 @@ pub struct Controller {
     pub kind: Option<&'static Kind>,
     /// The keys to reconcile after a change. The view includes the change.
     pub wakes: fn(&View, &Change) -> Vec<Key>,
+    /// How long the keys that a change affects may wait, in microseconds: changes that are not urgent then share a reconciliation.
+    pub delay_us: fn(&Change) -> Option<i64>,
     /// Plans the requests that bring a key closer to its desired state.
     pub reconcile: fn(&View, &Key, &Now) -> Plan,
     /// Keys of other controllers whose plans must be carried out, and visible in the view, before this one reconciles a key.
@@ -27,7 +29,15 @@ impl Controller {
         wakes: fn(&View, &Change) -> Vec<Key>,
         reconcile: fn(&View, &Key, &Now) -> Plan,
     ) -> Self {
-        Self { name, kind: None, wakes, reconcile, after: |_, _| Vec::new(), at_start: |_| Vec::new() }
+        Self {
+            name,
+            kind: None,
+            wakes,
+            delay_us: |_| None,
+            reconcile,
+            after: |_, _| Vec::new(),
+            at_start: |_| Vec::new(),
+        }
     }
 
     /// Says that its keys name objects of a kind.

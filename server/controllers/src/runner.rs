@@ -224,7 +224,11 @@ impl Runner {
     /// Wakes the keys of one controller. A change that it panics on is kept for another attempt.
     fn handle(&mut self, row: usize, change: &Change) {
         let item = || (row, Key::new(UNHANDLED, change.kind.key(&change.key.namespace, &change.key.name)));
-        let outcome = contain(Part::Controller, || (self.controllers[row].wakes)(&self.view, change));
+        let Controller { wakes, delay_us, .. } = self.controllers[row];
+        let outcome = contain(Part::Controller, || {
+            let keys = wakes(&self.view, change);
+            (keys.first().and_then(|_| delay_us(change)), keys)
+        });
         match outcome {
             // Nothing would ever replace the change of an object that is gone.
             Err(panic) if change.new.is_some() => {
@@ -236,7 +240,13 @@ impl Runner {
                 if !self.unhandled.is_empty() && self.unhandled.remove(&item()).is_some() {
                     self.set_aside.remove(&item());
                 }
-                outcome.into_iter().flatten().for_each(|key| self.wake((row, key)));
+                let (delay_us, keys) = outcome.unwrap_or_default();
+                for key in keys {
+                    match delay_us {
+                        Some(delay_us) => self.wake_at((row, key), self.steady_us + delay_us),
+                        None => self.wake((row, key)),
+                    }
+                }
             }
         }
     }

@@ -20,11 +20,14 @@ use crate::intent::difference;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
 pub(super) static CONTROLLER: Controller =
-    Controller::new("resourcequota-controller", wakes, reconcile).of(&RESOURCE_QUOTA);
+    Controller { delay_us, ..Controller::new("resourcequota-controller", wakes, reconcile).of(&RESOURCE_QUOTA) };
 
 /// The pause after a count, for each object in it: a namespace of 10,000 pods is counted twice a second at most.
 const PAUSE_PER_OBJECT_US: i64 = 50;
 
+/// The count after changes that free no room is only a check, because admission has charged them. Most pods start within this
+/// time, and are then parsed once.
+const CHECK_DELAY_US: i64 = 5_000_000;
 /// No request lasts longer: a charge that is still pending belongs to a master that has died.
 const PENDING_LIMIT_US: i64 = 60_000_000;
 
@@ -39,11 +42,32 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     affected.map(|(key, _)| key.clone()).chain(change.key_if(&RESOURCE_QUOTA)).collect()
 }
 
+fn delay_us(change: &Change) -> Option<i64> {
+    let frees_nothing = match (change.before_and_after::<ResourceQuota>(), &change.pods) {
+        ([Some(before), Some(after)], _) => is_charged(before, after),
+        // A pod that has been resized may use less with each new status.
+        (_, [Some(_), Some(pod)]) => pod.active() && pod.meta.generation <= 1,
+        _ => change.old.is_none() && change.new.is_some() && change.kind.namespaced() && !change.is(&RESOURCE_QUOTA),
+    };
+    frees_nothing.then_some(CHECK_DELAY_US)
+}
+
+/// Whether nothing has happened to a quota but that its usage has risen.
+fn is_charged(before: &ResourceQuota, after: &ResourceQuota) -> bool {
+    let [used_before, used] = [before, after].map(|quota| Resources::from(quota.status().used()));
+    (before.spec(), before.status().hard()) == (after.spec(), after.status().hard())
+        && before.metadata().annotations() == after.metadata().annotations()
+        && used_before.iter().all(|(name, amount)| used.get(name) >= Some(amount))
+}
+
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     // From the state and not from the cache: the quota and the objects must be of one revision.
     let Some(quota) = view.read::<ResourceQuota>(key) else { return Plan::default() };
     if quota.metadata().annotations().contains_key(PENDING_CHARGES) {
         return await_charges(key, &quota, now);
+    }
+    if let Some(intent) = new_limits(key, &quota) {
+        return Plan::of(Some(intent));
     }
     let last = now.recall::<Count>().filter(|last| last.quota.spec() == quota.spec());
     if let Some(pause_us) = last.map(|last| last.pause_until_us - now.steady_us).filter(|left| *left > 0) {
@@ -53,6 +77,21 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan { again_at_us: count.changes_at_us, ..Plan::of(count.status_update(key)) };
     plan.remember(count);
     plan
+}
+
+/// Puts other limits of the same resources in force. That needs no count, and so no revision: a busy quota would never stand still
+/// for as long as a count takes.
+fn new_limits(key: &Key, quota: &ResourceQuota) -> Option<Intent> {
+    let [wanted, in_force] = [quota.spec().hard(), quota.status().hard()].map(Resources::from);
+    let has_same_resources = wanted.iter().map(|(name, _)| name).eq(in_force.iter().map(|(name, _)| name));
+    (has_same_resources && wanted != in_force).then(|| {
+        let (uid, hard) = (quota.metadata().uid(), wanted.to_list());
+        Intent::PatchStatus {
+            target: Target::of(&RESOURCE_QUOTA, &key.namespace, &key.name),
+            at: None,
+            patch: typed!(ResourceQuota { metadata: { uid }, status: { hard } }).into_json(),
+        }
+    })
 }
 
 /// A version of a quota with pending charges, and since when it is known, by the steady clock.
