@@ -123,6 +123,16 @@ impl Quantity {
         Self { units, scale, format }
     }
 
+    /// The family of suffixes that it is written in.
+    pub fn format(self) -> Format {
+        self.format
+    }
+
+    /// In billionths; `None` when it is too large for that.
+    pub fn billionths(self) -> Option<i128> {
+        (self.scale == 0).then_some(self.units)
+    }
+
     /// In thousandths, rounded away from nothing.
     pub fn milli(self) -> i64 {
         self.in_units_of(1_000_000)

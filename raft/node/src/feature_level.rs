@@ -28,10 +28,12 @@ pub enum Feature {
     Revocations = 6,
     /// Writes name their authors, and members keep the history of objects.
     History = 7,
+    /// The state machine adds charges to the usage of quotas.
+    Charges = 8,
 }
 
 /// The highest level of this build.
-pub const FEATURE_LEVEL: u32 = Feature::History as u32;
+pub const FEATURE_LEVEL: u32 = Feature::Charges as u32;
 
 /// The feature levels of this member and of its cluster.
 #[derive(Debug)]

@@ -23,6 +23,7 @@ use crate::state_hash::digest_scalars;
 use crate::version_record::{RevisionKey, VersionRecord};
 use crate::{Epoch, Revision};
 
+mod charges;
 mod leases;
 mod members;
 mod txn;
@@ -44,6 +45,8 @@ pub struct State {
     window: RetryWindow,
     history: Recorder,
     siblings: Siblings,
+    /// Empty between log entries.
+    unwritten: charges::Unwritten,
     keyring: Arc<dyn Keyring>,
 }
 
@@ -58,6 +61,7 @@ impl State {
             window: RetryWindow::default(),
             history: Recorder::default(),
             siblings: Siblings::default(),
+            unwritten: charges::Unwritten::default(),
             keyring,
         }
     }
@@ -157,6 +161,9 @@ impl State {
             let outcome = match self.window.outcome(sequenced.id) {
                 Some(known) if !planted!(RetryAppliedTwice) => known,
                 _ => {
+                    if self.unwritten.concerns(&sequenced.command) {
+                        self.write_charges(&mut applied);
+                    }
                     let first_event = applied.events.len();
                     let outcome = self.apply_one(&sequenced.command, &mut applied);
                     let attribution = match &sequenced.command {
@@ -164,6 +171,8 @@ impl State {
                         _ => None,
                     };
                     self.history.record(attribution, &applied.events[first_event..], &mut applied.delta.history);
+                    self.unwritten.attribute(attribution, &sequenced.command);
+                    self.note_contention(sequenced.command.object_writes(), &outcome);
                     let kept = outcome.without_responses();
                     self.window.remember(sequenced.id, kept.clone());
                     applied.delta.remembered.push((sequenced.id.boot, sequenced.id.sequence, kept));
@@ -175,6 +184,7 @@ impl State {
             }
             applied.outcomes.push(outcome);
         }
+        self.write_charges(&mut applied);
         applied.delta.scalars = self.live.scalars;
         self.history.finish(self.live.scalars.revision, &mut applied.delta.history);
         applied
@@ -184,6 +194,7 @@ impl State {
         let outcome = match command {
             Command::Object(command) => self.object(command, applied),
             Command::Objects(commands) => self.objects(commands, applied),
+            Command::Charged(command, charges) => self.charged(command, charges, applied),
             Command::EtcdTxn(txn) => self.txn(txn, applied),
             // Builds of level 2 refuse negative ids in this command, and replicas must agree.
             Command::LeaseGrant { id, .. } if *id < 0 => Err(Refusal::BadLease),

@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::charge::Charge;
 use crate::cluster_metadata::JoinToken;
 use crate::payload::Payload;
 use crate::txn::Txn;
@@ -102,6 +103,9 @@ pub enum Command {
     Attributed(Attribution, Box<Command>),
     /// Change what the history of objects holds. It takes no revision. Builds of level 6 cannot read it.
     History(HistoryCommand),
+    /// Write an object if its quotas have room for the charges, else refuse it as a conflict. The quotas take later revisions in
+    /// the same log entry, which they share with other charges. Builds of level 7 cannot read it.
+    Charged(ObjectCommand, Vec<Charge>),
 }
 
 impl Command {
@@ -110,6 +114,15 @@ impl Command {
         match self {
             Self::Attributed(_, command) => command,
             other => other,
+        }
+    }
+
+    /// The writes of objects in it.
+    pub fn object_writes(&self) -> &[ObjectCommand] {
+        match self.unattributed() {
+            Self::Object(write) | Self::Charged(write, _) => std::slice::from_ref(write),
+            Self::Objects(writes) => writes,
+            _ => &[],
         }
     }
 }

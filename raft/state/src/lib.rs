@@ -11,6 +11,7 @@
 //! - a transaction takes one revision, and makes all of its changes or none.
 
 pub mod apply;
+pub mod charge;
 pub mod cluster_metadata;
 pub mod command;
 pub mod entry;
@@ -35,6 +36,7 @@ pub mod version_record;
 pub mod watch_cache;
 
 pub use apply::{ApplyResult, State};
+pub use charge::Charge;
 pub use cluster_metadata::revocation::{Revocation, RevocationKind};
 pub use cluster_metadata::{ClusterMetadata, ClusterMetadataChange, JoinToken};
 pub use command::{

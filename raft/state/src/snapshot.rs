@@ -29,6 +29,8 @@ pub struct Snapshot {
     /// Keys by the lease that they are attached to.
     attached: OrdSet<(i64, Bytes)>,
     pub(crate) cluster_metadata: ClusterMetadata,
+    /// The quota that an update has last lost to, and how many have lost in a row.
+    pub(crate) lost_updates: Option<(Arc<Entry>, u32)>,
 }
 
 /// The progress of [`Snapshot::scrub`].
@@ -150,6 +152,14 @@ impl Snapshot {
     /// Member ids and join tokens.
     pub fn cluster_metadata(&self) -> &ClusterMetadata {
         &self.cluster_metadata
+    }
+
+    /// The quota that updates keep losing to, until one of them succeeds. It is a hint for proposers of
+    /// [charges](crate::charge), and neither stored nor part of a hash.
+    pub fn contended_quota(&self) -> Option<&Entry> {
+        /// The controller's counts lose once or twice to any steady stream of charges, and can wait.
+        const LOSSES_MIN: u32 = 3;
+        self.lost_updates.as_ref().filter(|(_, losses)| *losses >= LOSSES_MIN).map(|(quota, _)| &**quota)
     }
 
     /// The keys attached to a lease, in key order.

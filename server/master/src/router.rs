@@ -127,10 +127,10 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
             let tokens = DerivedTokenKeys::from_keyring(&keyring, inherited.token_key.as_ref(), all_know)?;
             let tokens = Arc::new(tokens.with_external(external_token_keys).with_kubernetes_ids(kubernetes_key_ids));
             let access = AccessOptions { stores_defaults: true, ..access };
-            let members = node.clone();
-            let all_know_atomic_writes = Arc::new(move || members.levels().have_reached(Feature::AtomicObjects));
-            let members = node.clone();
-            let all_keep_history = Arc::new(move || members.levels().have_reached(Feature::History));
+            let reached = |feature| {
+                let members = node.clone();
+                Arc::new(move || members.levels().have_reached(feature))
+            };
             let config = api_rest::Config::new(keyring, tokens, ca_pem.clone());
             let active = ca.clone();
             Some(Api::new(
@@ -142,9 +142,10 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
                     admission_settings: Arc::new(admission.settings),
                     gates: features.gates,
                     runtime_config: features.runtime_config,
-                    all_know_atomic_writes,
+                    all_know_atomic_writes: reached(Feature::AtomicObjects),
+                    all_know_charges: reached(Feature::Charges),
                     history,
-                    all_keep_history,
+                    all_keep_history: reached(Feature::History),
                     access,
                     dialer: if is_isolated { Arc::new(NoNetwork) } else { Arc::new(dialer.clone()) },
                     service_ranges: network.service_cluster_ip_range.clone(),

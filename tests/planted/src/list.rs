@@ -112,5 +112,5 @@ bugs! {
     FailoverBeforeFence, FAILOVER, "the leader replaces a pod when its agent should have stopped it, before the watchdog has";
     JobPodUncounted, JOBS, "a Job's pod loses its finalizer before it is counted, now and then";
     EvictionNotCharged, EVICTIONS, "an eviction checks its budget and takes nothing from it";
-    QuotaChargedBlindly, QUOTAS, "a quota is charged whether or not it has changed since it was read";
+    QuotaChargedBlindly, QUOTAS, "a charge is added whether or not its quota still has room";
 }

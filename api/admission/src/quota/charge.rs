@@ -4,6 +4,7 @@ use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::pod::POD;
 use api_kinds::pod::requests::Resources;
+use api_kinds::quantity::Quantity;
 use api_types::View;
 use api_types::core::{Pod, ResourceQuota};
 
@@ -38,6 +39,30 @@ impl Write<'_> {
     }
 }
 
+/// A quota with its amounts parsed.
+#[derive(Debug)]
+pub struct Account {
+    quota: ResourceQuota,
+    hard: Resources,
+    used: Resources,
+}
+
+impl Account {
+    /// Reads a quota.
+    pub fn of(quota: &ResourceQuota) -> Self {
+        let [hard, used] = [quota.status().hard(), quota.status().used()].map(Resources::from);
+        Self { quota: quota.clone(), hard, used }
+    }
+
+    /// The quota with a [price](Demand::price) added to its usage.
+    pub fn charged(&self, price: &Resources) -> ResourceQuota {
+        let (mut quota, mut used) = (self.quota.clone(), self.used.clone());
+        used.add(price);
+        quota.status_mut().set_used(used.to_list());
+        quota
+    }
+}
+
 /// All that quotas ask of a write. It is read once, however often the write is charged.
 #[derive(Debug)]
 pub struct Demand {
@@ -64,43 +89,26 @@ impl Demand {
     pub fn is_bound_by(&self, quota: &ResourceQuota) -> bool {
         quota.status().hard().keys().any(|name| counts(self.new.kind, name)) && self.new.subject.is_under(quota)
     }
-}
 
-/// A quota with its amounts parsed, to which writes are charged.
-#[derive(Debug)]
-pub struct Account {
-    quota: ResourceQuota,
-    hard: Resources,
-    used: Resources,
-    has_changed: bool,
-}
-
-impl Account {
-    /// Opens a quota.
-    pub fn of(quota: &ResourceQuota) -> Self {
-        let [hard, used] = [quota.status().hard(), quota.status().used()].map(Resources::from);
-        Self { quota: quota.clone(), hard, used, has_changed: false }
-    }
-
-    /// What a write would add to the usage, if there is room for it.
-    pub fn price(&self, demand: &Demand) -> Result<Resources, Refusal> {
-        let Self { quota, hard, used, .. } = self;
-        if !demand.is_bound_by(quota) {
+    /// What the write would add to the usage of a quota, if there is room for it.
+    pub fn price(&self, account: &Account) -> Result<Resources, Refusal> {
+        let Account { quota, hard, used } = account;
+        if !self.is_bound_by(quota) {
             return Ok(Resources::default());
         }
         let name = quota.metadata().name();
-        let limited = || hard.iter().map(|(name, _)| name).filter(|name| counts(demand.new.kind, name));
-        let lacks: Vec<String> = limited().filter_map(|name| demand.unspecified.under(name)).collect();
+        let limited = || hard.iter().map(|(name, _)| name).filter(|name| counts(self.new.kind, name));
+        let lacks: Vec<String> = limited().filter_map(|name| self.unspecified.under(name)).collect();
         require!(lacks.is_empty(), "failed quota: {name}: must specify {}", lacks.join("; "));
         let unknown: Vec<&str> = limited().filter(|name| used.get(name).is_none()).collect();
         require!(unknown.is_empty(), "status unknown for quota: {name}, resources: {}", unknown.join(","));
 
-        let before = demand.old.as_ref().map(|old| old.under(quota, hard)).unwrap_or_default();
-        let requested = increase(&before, &demand.new.under(quota, hard));
+        let before = self.old.as_ref().map(|old| old.under(quota, hard)).unwrap_or_default();
+        let requested = increase(&before, &self.new.under(quota, hard));
         let too_large =
             requested.iter().filter(|(name, amount)| used.get(name).map(|used| used.plus(*amount)) > hard.get(name));
         let exceeded: Vec<&str> = too_large.map(|(name, _)| name).collect();
-        if !exceeded.is_empty() && !demand.is_status {
+        if !exceeded.is_empty() && !self.is_status {
             let [requested, used, hard] = [&requested, used, hard].map(|list| show(list, &exceeded));
             return Err(Refusal::Forbidden(format!(
                 "exceeded quota: {name}, requested: {requested}, used: {used}, limited: {hard}"
@@ -109,18 +117,9 @@ impl Account {
         Ok(requested)
     }
 
-    /// Adds a [price](Account::price) to the usage.
-    pub fn charge(&mut self, price: &Resources) {
-        self.used.add(price);
-        self.has_changed |= !price.is_empty();
-    }
-
-    /// The quota with its new usage; `None` when that has stayed.
-    pub fn close(mut self) -> Option<ResourceQuota> {
-        self.has_changed.then(|| {
-            self.quota.status_mut().set_used(self.used.to_list());
-            self.quota
-        })
+    /// The most that the usage of a resource may be after the write; `None` when it is never refused.
+    pub fn limit(&self, account: &Account, resource: &str) -> Option<Quantity> {
+        account.hard.get(resource).filter(|_| !self.is_status)
     }
 }
 

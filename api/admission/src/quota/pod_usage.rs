@@ -1,6 +1,6 @@
 //! The usage of a pod.
 
-use api_json::Value;
+use api_json::{Text, Value};
 use api_kinds::pod::requests::{Options, Resources, Statuses, pod_limits, pod_requests};
 use api_types::View;
 use api_types::core::{Pod, PodPhase, ResourceRequirements};
@@ -39,10 +39,10 @@ pub(super) fn of(pod: &Pod, now_us: i64) -> Resources {
     let (requests, limits) = (pod_requests(pod, options), pod_limits(pod, options));
     for (name, amount) in requests.iter() {
         usage.set(name, amount);
-        usage.set(format!("requests.{name}"), amount);
+        usage.set(Text::from_iter(["requests.", name]), amount);
     }
     for (name, amount) in limits.iter() {
-        usage.set(format!("limits.{name}"), amount);
+        usage.set(Text::from_iter(["limits.", name]), amount);
     }
     usage.set("pods", Quantity::from_value(1));
     usage

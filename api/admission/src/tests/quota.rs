@@ -90,13 +90,11 @@ fn a_write_is_charged_what_it_adds() {
     ] {
         let (old, new) = (old.map(|old| pod(json!({}), old)), &pod(json!({}), new));
         let demand = Demand::of(&Write { kind: kind("pods"), subresource: "", new, old: old.as_ref() }, 0);
-        let mut account = Account::of(View::of(&quota));
-        let outcome = match account.price(&demand) {
+        let account = Account::of(View::of(&quota));
+        let outcome = match demand.price(&account) {
             Err(Refusal::Forbidden(message)) => message,
-            other => {
-                account.charge(&other.unwrap());
-                account.close().map(|quota| quota.status().used().json().to_string()).unwrap_or_default()
-            }
+            Ok(price) if price.is_empty() => String::new(),
+            other => account.charged(&other.unwrap()).status().used().json().to_string(),
         };
         assert_eq!(outcome, expected);
     }

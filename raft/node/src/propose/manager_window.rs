@@ -39,11 +39,7 @@ impl ManagerWindow {
         is_pressure_high: bool,
         deadline: Instant,
     ) -> Result<Option<SemaphorePermit<'_>>, ProposeError> {
-        let epoch = match commands.first().map(Command::unattributed) {
-            Some(Command::Object(command)) => command.epoch,
-            Some(Command::Objects(commands)) => commands.first().and_then(|command| command.epoch),
-            _ => None,
-        };
+        let epoch = commands.first().and_then(|command| command.object_writes().first()?.epoch);
         if epoch.is_none() {
             self.record_client();
             return Ok(None);

@@ -41,11 +41,8 @@ fn command_size(command: &Command) -> usize {
         Action::Put(payload) => payload.len() + BESIDE_VALUE,
         Action::Delete => BESIDE_VALUE,
     };
-    match command.unattributed() {
-        Command::Object(command) => of_object(command),
-        Command::Objects(commands) => commands.iter().map(of_object).sum(),
-        _ => BESIDE_VALUE,
-    }
+    let beside_writes = if matches!(command.unattributed(), Command::Object(_)) { 0 } else { BESIDE_VALUE };
+    command.object_writes().iter().map(of_object).sum::<usize>() + beside_writes
 }
 
 #[cfg(test)]

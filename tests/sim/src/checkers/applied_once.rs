@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raft_state::{Command, CommandId, Outcome};
 
-use super::checker::{Checker, CommittedEntry, object_writes};
+use super::checker::{Checker, CommittedEntry, charges};
 
 /// The first outcome of each command id.
 #[derive(Default)]
@@ -22,7 +22,8 @@ impl Checker for AppliedOnce {
                 None => {
                     effects += usize::from(
                         matches!(outcome, Outcome::Done { .. }) && !matches!(stamped.command, Command::History(_)),
-                    ) * object_writes(&stamped.command).len().max(1);
+                    ) * stamped.command.object_writes().len().max(1);
+                    possible += usize::from(matches!(outcome, Outcome::Done { .. })) * charges(&stamped.command).len();
                     possible += usize::from(matches!(outcome, Outcome::Txn { .. } | Outcome::LeaseEnded { .. }));
                     self.seen.insert(stamped.id, outcome.clone());
                 }

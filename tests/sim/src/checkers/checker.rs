@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_state::{ApplyResult, Command, Event, ObjectCommand, Revision, SequencedCommand, Snapshot};
+use raft_state::{ApplyResult, Charge, Command, Event, Revision, SequencedCommand, Snapshot};
 
 use crate::common::client_history::ClientHistory;
 use crate::common::log_id::LogId;
@@ -42,11 +42,10 @@ pub struct CommittedEntry<'a> {
     pub snapshot: &'a Snapshot,
 }
 
-/// The writes of objects in a command. Each takes a revision; the outcome names the first.
-pub fn object_writes(command: &Command) -> &[ObjectCommand] {
+/// The charges of a command. Their quotas are written later in its entry.
+pub fn charges(command: &Command) -> &[Charge] {
     match command.unattributed() {
-        Command::Object(write) => std::slice::from_ref(write),
-        Command::Objects(writes) => writes,
+        Command::Charged(_, charges) => charges,
         _ => &[],
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use raft_state::{Command, CommandId, Epoch, Outcome};
 
-use super::checker::{Checker, CommittedEntry, object_writes};
+use super::checker::{Checker, CommittedEntry};
 
 /// The current epoch, by the log.
 #[derive(Default)]
@@ -27,7 +27,8 @@ impl Checker for Epochs {
                     self.current = *epoch;
                 }
                 (command, Outcome::Done { revision }) => {
-                    if let Some(epoch) = object_writes(command)
+                    if let Some(epoch) = command
+                        .object_writes()
                         .iter()
                         .filter_map(|write| write.epoch)
                         .find(|epoch| *epoch != self.current)

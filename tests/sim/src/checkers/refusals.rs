@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use raft_state::{Action, CommandId, Expect, ObjectCommand, Outcome, Refusal, Revision};
+use raft_state::{Action, CommandId, Event, Expect, ObjectCommand, Outcome, Refusal, Revision};
 
-use super::checker::{Checker, CommittedEntry, object_writes};
+use super::checker::{Checker, CommittedEntry, charges};
 
 /// The live keys and their revisions.
 #[derive(Default)]
 pub struct Refusals {
     live: BTreeMap<Bytes, Revision>,
     seen: BTreeSet<CommandId>,
+    /// The quotas with charges that no event has shown yet.
+    charged: BTreeSet<Bytes>,
 }
 
 impl Refusals {
@@ -33,8 +35,14 @@ impl Checker for Refusals {
             if !self.seen.insert(stamped.id) {
                 continue;
             }
-            let writes = object_writes(&stamped.command);
-            if !writes.is_empty() {
+            let (writes, charges) = (stamped.command.object_writes(), charges(&stamped.command));
+            while writes.iter().any(|write| self.charged.contains(&write.key))
+                && let Some(event) = events.next()
+            {
+                self.record(event);
+            }
+            let is_by_quota = matches!(outcome, Outcome::Refused(Refusal::Conflict { .. } | Refusal::NotFound));
+            if !writes.is_empty() && (charges.is_empty() || !is_by_quota) {
                 self.check(writes, outcome, violations);
             }
             let revision = match outcome {
@@ -43,16 +51,26 @@ impl Checker for Refusals {
                 _ => continue,
             };
             while let Some(event) = events.next_if(|event| event.revision <= revision) {
-                match event.deleted {
-                    true => self.live.remove(&event.entry.key[..]),
-                    false => self.live.insert(event.entry.key_bytes(), event.revision),
-                };
+                self.record(event);
             }
+            self.charged.extend(charges.iter().map(|charge| charge.key.clone()));
+        }
+        events.for_each(|event| self.record(event));
+        while let Some(quota) = self.charged.pop_first() {
+            violations.push(format!("entry {} has charged {quota:?}, and has not written it", entry.index));
         }
     }
 }
 
 impl Refusals {
+    fn record(&mut self, event: &Event) {
+        self.charged.remove(&event.entry.key[..]);
+        match event.deleted {
+            true => self.live.remove(&event.entry.key[..]),
+            false => self.live.insert(event.entry.key_bytes(), event.revision),
+        };
+    }
+
     fn check(&self, writes: &[ObjectCommand], outcome: &Outcome, violations: &mut Vec<String>) {
         let expected = writes.iter().find_map(|write| self.expected(write));
         let stale = matches!(outcome, Outcome::Refused(Refusal::StaleEpoch { .. } | Refusal::OutcomeUnknown));

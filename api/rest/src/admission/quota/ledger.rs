@@ -1,14 +1,14 @@
-//! The quotas of a namespace at one revision, with the writes that are charged to them.
+//! The charges of a write to the quotas of its namespace, at one revision.
 
 use std::sync::Arc;
 
-use api_admission::Refusal;
-use api_admission::quota::{Account, Demand, Write};
+use api_admission::quota::{Account, Demand, Resources, Write};
 use api_json::Value;
 use api_kinds::core::resource_quota::RESOURCE_QUOTA;
+use api_kinds::quantity::{Format, Quantity};
 use api_types::View;
 use api_types::core::ResourceQuota;
-use planted_bugs::planted;
+use raft_state::charge::{Amount, ChargeItem, Notation, Usage};
 use raft_state::{Action, Entry, Expect, ObjectCommand, Snapshot};
 
 use crate::admission::chain::current_snapshot;
@@ -16,41 +16,6 @@ use crate::admission::request::Request;
 use crate::storage::write::WriteError;
 use crate::storage::{cached_forms, codec};
 use crate::{Api, Status};
-
-/// Each quota as it is stored, and with the writes so far.
-pub(super) struct Ledger(Vec<(Arc<Entry>, Account)>);
-
-impl Ledger {
-    /// The quotas of a snapshot, with a request's write.
-    pub(super) fn at(request: &Request<'_>, demand: &Demand, snapshot: &Snapshot) -> Result<Self, Status> {
-        let prefix = RESOURCE_QUOTA.key(&request.context.namespace, "");
-        let quotas = snapshot.range(prefix.as_bytes(), None);
-        let mut ledger = Self(quotas.map(|entry| (entry.clone(), Account::of(quota_of(entry)))).collect());
-        ledger.add(demand).map_err(|refusal| request.refused(refusal))?;
-        Ok(ledger)
-    }
-
-    /// As [`Ledger::at`] this member's snapshot; but only a snapshot that a quorum has confirmed may refuse.
-    pub(super) async fn current(api: &Api, request: &Request<'_>, demand: &Demand) -> Result<Self, WriteError> {
-        if let Ok(ledger) = Self::at(request, demand, &api.store.snapshot()) {
-            return Ok(ledger);
-        }
-        let confirmed = current_snapshot(api, request).await;
-        confirmed.and_then(|snapshot| Self::at(request, demand, &snapshot)).map_err(WriteError::OnSnapshot)
-    }
-
-    /// Charges a write to all quotas, or to none when one refuses it.
-    pub(super) fn add(&mut self, demand: &Demand) -> Result<(), Refusal> {
-        let prices: Vec<_> = self.0.iter().map(|(_, account)| account.price(demand)).collect::<Result<_, _>>()?;
-        self.0.iter_mut().zip(&prices).for_each(|((_, account), price)| account.charge(price));
-        Ok(())
-    }
-
-    /// The quotas that the writes use more of.
-    pub(super) fn charges(self) -> Vec<Charge> {
-        self.0.into_iter().filter_map(|(over, account)| Some(Charge { over, quota: account.close()? })).collect()
-    }
-}
 
 /// What a request's write asks of quotas, if one may charge or refuse it. A creation that a quota binds nearly always is charged.
 pub(crate) fn demand(api: &Api, request: &Request<'_>, new: &Value) -> Option<Box<Demand>> {
@@ -62,34 +27,111 @@ pub(crate) fn demand(api: &Api, request: &Request<'_>, new: &Value) -> Option<Bo
     let mut quotas = snapshot.range(prefix.as_bytes(), None).peekable();
     quotas.peek()?;
     let demand = Box::new(Demand::of(&write, api.now_us()));
-    let is_free = || Ledger::at(request, &demand, &snapshot).is_ok_and(|ledger| ledger.charges().is_empty());
+    let is_free = || at(request, &demand, &snapshot).is_ok_and(|charges| charges.is_empty());
     (quotas.any(|entry| demand.is_bound_by(quota_of(entry))) && (write.old.is_none() || !is_free())).then_some(demand)
+}
+
+/// The charges to those quotas of a snapshot that a write uses more of; an error when one refuses it.
+pub(super) fn at(request: &Request<'_>, demand: &Demand, snapshot: &Snapshot) -> Result<Vec<Charge>, Status> {
+    let mut charges = Vec::new();
+    for entry in snapshot.range(RESOURCE_QUOTA.key(&request.context.namespace, "").as_bytes(), None) {
+        let price = demand.price(&parsed(entry).account).map_err(|refusal| request.refused(refusal))?;
+        if !price.is_empty() {
+            charges.push(Charge { over: entry.clone(), price });
+        }
+    }
+    Ok(charges)
+}
+
+/// As [`at`] this member's snapshot; but only a snapshot that a quorum has confirmed may refuse.
+pub(super) async fn current(api: &Api, request: &Request<'_>, demand: &Demand) -> Result<Vec<Charge>, WriteError> {
+    if let Ok(charges) = at(request, demand, &api.store.snapshot()) {
+        return Ok(charges);
+    }
+    let confirmed = current_snapshot(api, request).await;
+    confirmed.and_then(|snapshot| at(request, demand, &snapshot)).map_err(WriteError::OnSnapshot)
 }
 
 fn quota_of(entry: &Entry) -> &ResourceQuota {
     ResourceQuota::of(cached_forms::decoded(entry))
 }
 
-/// A changed quota, to be written over the version that it was made from.
+/// A version of a quota as admission reads it, and as the state machine does.
+struct Parsed {
+    account: Account,
+    usage: Option<Usage>,
+}
+
+fn parsed(entry: &Entry) -> &Parsed {
+    let parse = || Parsed { account: Account::of(quota_of(entry)), usage: Usage::of(entry) };
+    cached_forms::derived(entry, parse).expect("nothing else is derived from quotas")
+}
+
+/// What a write adds to one version of a quota.
 pub(super) struct Charge {
     pub(super) over: Arc<Entry>,
-    pub(super) quota: ResourceQuota,
+    pub(super) price: Resources,
 }
 
 impl Charge {
-    pub(super) fn over(entry: &Arc<Entry>) -> Self {
-        Self { over: entry.clone(), quota: quota_of(entry).clone() }
+    /// The charge for the state machine to add; `None` when it cannot read the amounts.
+    pub(super) fn ordered(&self, demand: &Demand) -> Option<raft_state::Charge> {
+        let Parsed { account, usage } = parsed(&self.over);
+        let item = |(resource, amount): (&str, Quantity)| {
+            let limit = demand.limit(account, resource).and_then(amount_of);
+            let limit = limit.map_or(Amount::BILLIONTHS_MAX, |limit| limit.billionths);
+            Some(ChargeItem { resource: resource.to_owned(), amount: amount_of(amount)?, limit })
+        };
+        usage.as_ref()?.charge(self.price.iter().map(item).collect::<Option<_>>()?)
     }
 
-    pub(super) fn command(&self, api: &Api, request: &Request<'_>) -> Result<ObjectCommand, WriteError> {
+    /// The quota with its new usage.
+    pub(super) fn quota(&self) -> ResourceQuota {
+        parsed(&self.over).account.charged(&self.price)
+    }
+
+    /// Writes a quota over the version that is charged.
+    pub(super) fn command(
+        &self,
+        api: &Api,
+        request: &Request<'_>,
+        quota: &ResourceQuota,
+    ) -> Result<ObjectCommand, WriteError> {
         let key = self.over.key_bytes();
-        let encoded = codec::encode(&RESOURCE_QUOTA, self.quota.json()).map_err(WriteError::OnSnapshot)?;
+        let encoded = codec::encode(&RESOURCE_QUOTA, quota.json()).map_err(WriteError::OnSnapshot)?;
         let action = Action::Put(encoded.payload(&RESOURCE_QUOTA, &key, &*api.config.keyring));
-        let expect = if planted!(QuotaChargedBlindly) { Expect::Any } else { Expect::At(self.over.mod_revision) };
-        Ok(ObjectCommand { key, epoch: request.context.epoch, expect, action })
+        Ok(ObjectCommand { key, epoch: request.context.epoch, expect: Expect::At(self.over.mod_revision), action })
     }
+}
 
-    pub(super) fn is_outdated(&self, api: &Api) -> bool {
-        api.store.snapshot().get(&self.over.key).is_none_or(|quota| quota.mod_revision != self.over.mod_revision)
+/// `None` when it is negative, or far above the largest amount.
+fn amount_of(quantity: Quantity) -> Option<Amount> {
+    let notation = match quantity.format() {
+        Format::Decimal => Notation::Decimal,
+        Format::Binary => Notation::Binary,
+        Format::Exponent => Notation::Exponent,
+    };
+    Some(Amount { billionths: quantity.billionths()?.try_into().ok()?, notation })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_state_machine_adds_as_quantities_do() {
+        let numbers = [0, 1, 5, 24, 512, 999, 1000, 1023, 1024, 1500, 3072, 1_000_000, 1_048_576, u64::MAX >> 1];
+        let suffixes = ["n", "u", "m", "", "k", "M", "T", "E", "Ki", "Mi", "Gi", "Ei", "e-3", "e3", "e4", "e12"];
+        let texts = numbers.iter().flat_map(|number| suffixes.map(|suffix| format!("{number}{suffix}")));
+        let amounts: Vec<_> = texts.filter_map(|text| Some((Amount::parse(&text)?, Quantity::of(&text)))).collect();
+        assert!(amounts.len() > 180, "{}", amounts.len());
+        for (used, quantity) in &amounts {
+            for (_, price) in &amounts {
+                let expected = quantity.plus(*price);
+                let expected = (expected <= Quantity::from_value(i64::MAX)).then(|| expected.to_string());
+                let sum = used.plus(amount_of(*price).unwrap());
+                assert_eq!(sum.map(|sum| sum.to_string()), expected, "{quantity} + {price}");
+            }
+        }
     }
 }

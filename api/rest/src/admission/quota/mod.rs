@@ -1,7 +1,7 @@
-//! ResourceQuota: objects and the usage of their quotas are written by one command, over the revisions of the quotas that had
-//! room for them. So no two writes take the same room, through whichever masters, and a write that fails takes none.
+//! ResourceQuota: objects and the usage of their quotas are written by one command, if the quotas have room for them when it is
+//! applied. So no two writes take the same room, through whichever masters, and a write that fails takes none.
 
-mod batched;
+mod atomic;
 mod ledger;
 mod two_step;
 
@@ -10,7 +10,6 @@ use api_admission::quota::Demand;
 use api_json::Value;
 use raft_state::{Action, Expect, ObjectCommand, Revision};
 
-use self::ledger::Ledger;
 pub(crate) use self::ledger::demand;
 use super::request::Request;
 use crate::storage::codec::EncodedObject;
@@ -31,7 +30,7 @@ pub(crate) async fn put(
     let action = Action::Put(encoded.payload(context.kind, key.as_bytes(), &*api.config.keyring));
     let command = ObjectCommand { key: key.into(), epoch: context.epoch, expect, action };
     if (api.config.all_know_atomic_writes)() {
-        Box::pin(batched::put(api, request, demand, command, encoded.json.len())).await
+        Box::pin(atomic::put(api, request, &demand, &command)).await
     } else {
         Box::pin(two_step::put(api, request, &demand, command)).await
     }
@@ -41,7 +40,7 @@ pub(crate) async fn put(
 pub(super) fn check(api: &Api, request: &Request<'_>, object: &Value) -> Result<(), Status> {
     match (request.operation, request.subresource) {
         (Operation::Create, "") | (Operation::Update, _) => demand(api, request, object)
-            .map_or(Ok(()), |demand| Ledger::at(request, &demand, &api.store.snapshot()).map(drop)),
+            .map_or(Ok(()), |demand| ledger::at(request, &demand, &api.store.snapshot()).map(drop)),
         _ => Ok(()),
     }
 }

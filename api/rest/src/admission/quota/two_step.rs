@@ -1,12 +1,12 @@
 //! Quota charging in two steps, while a master of an earlier build may be a member: quotas are charged before the object is
 //! written, and their charges are pending in between.
 
-use api_admission::quota::{Demand, PENDING_CHARGES};
+use api_admission::quota::{Demand, PENDING_CHARGES, Resources};
 use api_types::View;
 use api_types::meta::ObjectMeta;
 use raft_state::{Command, ObjectCommand, Revision};
 
-use super::ledger::{Charge, Ledger};
+use super::ledger::{self, Charge};
 use crate::Api;
 use crate::admission::request::Request;
 use crate::storage::write::{WriteError, commit};
@@ -18,10 +18,9 @@ pub(super) async fn put(
     demand: &Demand,
     put: ObjectCommand,
 ) -> Result<Revision, WriteError> {
-    let mut turn = api.quota_queues.of(&request.context.namespace).turn().await;
-    turn.yield_to_other_masters(&*api.store, request.context.deadline).await?;
+    let _turn = api.quota_queues.turn(&*api.store, &request.context.namespace, request.context.deadline).await?;
     loop {
-        let charges = Ledger::current(api, request, demand).await?.charges();
+        let charges = ledger::current(api, request, demand).await?;
         if let Some(revision) = try_put(api, request, charges, &put).await? {
             return Ok(revision);
         }
@@ -59,7 +58,8 @@ async fn try_put(
 /// Ends a pending charge. If that fails, the quota controller ends it later.
 async fn settle(api: &Api, request: &Request<'_>, key: &[u8]) {
     loop {
-        let Some(unchanged) = api.store.snapshot().get(key).map(Charge::over) else { return };
+        let Some(over) = api.store.snapshot().get(key).cloned() else { return };
+        let unchanged = Charge { over, price: Resources::default() };
         if !matches!(write_quota(api, request, unchanged, -1).await, Ok(false)) {
             return;
         }
@@ -67,8 +67,9 @@ async fn settle(api: &Api, request: &Request<'_>, key: &[u8]) {
 }
 
 /// Writes a quota alone, with a change to its number of pending charges. Returns false when it has changed.
-async fn write_quota(api: &Api, request: &Request<'_>, mut charge: Charge, change: i64) -> Result<bool, WriteError> {
-    let metadata = charge.quota.metadata_mut();
+async fn write_quota(api: &Api, request: &Request<'_>, charge: Charge, change: i64) -> Result<bool, WriteError> {
+    let mut quota = charge.quota();
+    let metadata = quota.metadata_mut();
     let mut annotations = metadata.annotations().clone();
     metadata.remove(ObjectMeta::ANNOTATIONS);
     let before = annotations.remove(PENDING_CHARGES).and_then(|count| count.as_str()?.parse::<i64>().ok());
@@ -78,8 +79,9 @@ async fn write_quota(api: &Api, request: &Request<'_>, mut charge: Charge, chang
     if !annotations.is_empty() {
         metadata.set_annotations(annotations);
     }
-    match commit(&*api.store, Command::Object(charge.command(api, request)?), request.context.deadline).await {
-        Err(WriteError::Refused(_)) if charge.is_outdated(api) => Ok(false),
+    let is_outdated = || api.store.snapshot().get(&charge.over.key) != Some(&charge.over);
+    match commit(&*api.store, Command::Object(charge.command(api, request, &quota)?), request.context.deadline).await {
+        Err(WriteError::Refused(_)) if is_outdated() => Ok(false),
         outcome => outcome.map(|_| true),
     }
 }

@@ -2,17 +2,25 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use api_json::{Value, json};
+use api_rest::Config;
 use futures::future::join_all;
-use futures::{FutureExt, poll};
+use futures::poll;
 use raft_state::store::Store;
 use tests_solo::{FollowerStore, Solo};
+use tokio::time::Instant;
 
 use crate::server::Server;
 
 const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
+
+fn at_level(config: &mut Config, level: u32) {
+    config.all_know_atomic_writes = Arc::new(move || level >= 5);
+    config.all_know_charges = Arc::new(move || level >= 8);
+}
 
 async fn limit(server: &Server, name: &str, secrets: &str) {
     let status = json!({"hard": {"secrets": secrets}, "used": {"secrets": "0"}});
@@ -53,12 +61,11 @@ async fn only_a_stored_object_is_charged() {
 
 #[tokio::test(start_paused = true)]
 async fn a_lagging_master_cannot_take_room_that_is_gone() {
-    for is_atomic in [true, false] {
+    for level in [4, 5, 8] {
         let store = Solo::new();
         let follower = FollowerStore::of(store.clone());
         let server = Server::over(store.clone(), store.clone()).await;
-        let lagging =
-            server.member(follower.clone(), |config| config.all_know_atomic_writes = Arc::new(move || is_atomic)).await;
+        let lagging = server.member(follower.clone(), |config| at_level(config, level)).await;
         limit(&server, "small", "2").await;
         assert_eq!(create(&lagging, "a", "").await, 201);
         follower.lag_at(store.snapshot());
@@ -84,57 +91,77 @@ async fn the_loser_of_the_last_place_is_refused_without_another_round() {
     assert_eq!(follower.linearizable_reads.load(Ordering::SeqCst), reads);
 }
 
-/// A master whose proposals can be held up, with room for so many Secrets.
-async fn gated(secrets: &str) -> (Server, Arc<FollowerStore>) {
-    let store = Solo::new();
-    let follower = FollowerStore::of(store.clone());
-    let server = Server::over(follower.clone(), store).await;
-    limit(&server, "small", secrets).await;
-    (server, follower)
-}
-
 #[tokio::test]
-async fn waiting_writes_share_a_charge_and_keep_their_own_answers() {
-    // The first write holds up the others. Revisions: one for each Secret, and one for each charge.
-    for (names, codes, revisions) in [
-        (["a", "b", "c", "d", "e", "f"], [201, 201, 201, 201, 201, 403], 7),
-        (["a", "b", "a", "c", "c", "d"], [201, 201, 409, 201, 409, 201], 6),
-        (["a", "a", "b", "c", "d", "e"], [201, 409, 201, 201, 201, 201], 7),
-    ] {
-        let (server, follower) = gated("5").await;
-        let (before, gate) = (follower.snapshot().revision(), follower.gate.lock().await);
-        let secrets = names.map(|name| json!({"metadata": {"name": name}}));
-        let mut writes = join_all(secrets.iter().map(|secret| server.post(SECRETS, secret)));
-        assert!(poll!(&mut writes).is_pending());
-        drop(gate);
-        let answers = writes.await;
-        assert_eq!(answers.iter().map(|answer| answer.code.as_u16()).collect::<Vec<_>>(), codes);
-        let created =
-            answers.iter().filter(|answer| answer.code == 201).map(|answer| answer.json()["metadata"].clone());
-        let listed = server.get(SECRETS).await.ok();
-        assert!(
-            listed["items"].as_array().unwrap().iter().map(|item| item["metadata"].clone()).eq(created),
-            "{listed}"
-        );
-        assert_eq!(follower.snapshot().revision() - before, revisions, "{names:?}");
-        assert_eq!(used(&server).await, json!([(revisions - 2).to_string()]));
+async fn concurrent_writes_keep_their_own_answers() {
+    for level in [5, 8] {
+        for (names, codes, expected) in [
+            (["a", "b", "c", "d", "e", "f"], [201, 201, 201, 201, 201, 403], "5"),
+            (["a", "b", "a", "c", "c", "d"], [201, 201, 409, 201, 409, 201], "4"),
+        ] {
+            let store = Solo::new();
+            let follower = FollowerStore::of(store.clone());
+            let server = Server::over(store.clone(), store).await;
+            let server = server.member(follower.clone(), |config| at_level(config, level)).await;
+            limit(&server, "small", "5").await;
+            let gate = follower.gate.lock().await;
+            let mut writes = join_all(names.map(|name| create(&server, name, "")));
+            assert!(poll!(&mut writes).is_pending());
+            drop(gate);
+            assert_eq!((writes.await, used(&server).await), (codes.into(), json!([expected])), "level {level}");
+        }
     }
 }
 
 #[tokio::test]
-async fn a_write_outlives_the_request_that_took_it_along() {
-    let (server, follower) = gated("9").await;
-    let gate = follower.gate.lock().await;
-    let [mut first, mut carrier, mut gone, mut last] =
-        ["a", "b", "c", "d"].map(|name| create(&server, name, "").boxed_local());
-    for write in [&mut first, &mut carrier, &mut gone, &mut last] {
-        assert!(poll!(write).is_pending());
+async fn a_quota_that_counts_quotas_exists_when_created_again() {
+    let server = Server::new().await;
+    let status = json!({"hard": {"resourcequotas": "9"}, "used": {"resourcequotas": "1"}});
+    let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": status["hard"]}, "status": status});
+    server.post(QUOTAS, &quota).await.ok();
+    server.put(&format!("{QUOTAS}/q/status"), &quota).await.ok();
+    assert_eq!(server.post(QUOTAS, &quota).await.json()["reason"], "AlreadyExists");
+    assert_eq!(server.get(&format!("{QUOTAS}/q")).await.ok()["status"], status);
+}
+
+#[tokio::test]
+async fn a_usage_that_is_not_canonical_is_charged_too() {
+    let server = Server::new().await;
+    limit(&server, "small", "3").await;
+    let quota = json!({"metadata": {"name": "small"}, "status": {"hard": {"secrets": "3"}, "used": {"secrets": "+1"}}});
+    assert_eq!(server.put(&format!("{QUOTAS}/small/status"), &quota).await.ok()["status"]["used"]["secrets"], "+1");
+    for (name, code, expected) in [("a", 201, "2"), ("b", 201, "3"), ("c", 403, "3")] {
+        assert_eq!((create(&server, name, "").await, used(&server).await), (code, json!([expected])));
     }
-    drop((gone, gate));
-    assert_eq!(first.await, 201);
-    let gate = follower.gate.lock().await;
-    assert!(poll!(&mut carrier).is_pending());
-    drop((carrier, gate));
-    assert_eq!((last.await, used(&server).await), (201, json!(["3"])));
-    assert_eq!(server.get(&format!("{SECRETS}/c")).await.code, 404);
+}
+
+#[tokio::test(start_paused = true)]
+async fn charges_wait_for_an_update_that_keeps_losing() {
+    for (is_repeated, code, waited_ms) in [(true, 403, 0), (false, 201, 150)] {
+        let store = Solo::new();
+        let follower = FollowerStore::of(store.clone());
+        let server = Server::over(store.clone(), store.clone()).await;
+        let administrator = server.member(follower.clone(), |_| {}).await;
+        limit(&server, "small", "9").await;
+        let path = format!("{QUOTAS}/small/status");
+        let lower = async || {
+            let mut quota = server.get(&path).await.ok();
+            quota["status"]["hard"]["secrets"] = "1".into();
+            quota
+        };
+        let outdated = lower().await;
+        let before = store.snapshot();
+        assert_eq!(create(&server, "a", "").await, 201);
+        for _ in 0..3 {
+            follower.lag_at(before.clone());
+            assert_eq!(administrator.put(&path, &outdated).await.code, 409);
+        }
+        let begun = Instant::now();
+        let mut next = Box::pin(create(&server, "b", ""));
+        assert!(poll!(&mut next).is_pending());
+        if is_repeated {
+            administrator.put(&path, &lower().await).await.ok();
+        }
+        assert_eq!(next.await, code);
+        assert_eq!((create(&server, "c", "").await, begun.elapsed()), (code, Duration::from_millis(waited_ms)));
+    }
 }

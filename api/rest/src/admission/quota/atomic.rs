@@ -1,0 +1,56 @@
+//! Atomic quota charging: one command writes an object and charges its quotas.
+
+use api_admission::quota::Demand;
+use raft_state::{Command, Expect, ObjectCommand, Refusal, Revision};
+
+use super::ledger::{self, Charge};
+use crate::Api;
+use crate::admission::request::Request;
+use crate::storage::attribution::{api_server, author};
+use crate::storage::write::{WriteError, commit};
+
+/// Tries until the quotas accept or refuse the object. The deadline of the request bounds that.
+pub(super) async fn put(
+    api: &Api,
+    request: &Request<'_>,
+    demand: &Demand,
+    write: &ObjectCommand,
+) -> Result<Revision, WriteError> {
+    let (context, mut turn) = (request.context, None);
+    let mut charges = ledger::current(api, request, demand).await?;
+    loop {
+        let command = match ordered(api, demand, &charges) {
+            Some(ordered) => {
+                api.quota_queues.yield_to_update(&*api.store, &ordered).await;
+                Command::Charged(write.clone(), ordered)
+            }
+            None if turn.is_none() => {
+                turn = Some(Box::pin(api.quota_queues.turn(&*api.store, &context.namespace, context.deadline)).await?);
+                charges = ledger::current(api, request, demand).await?;
+                continue;
+            }
+            None => {
+                let quotas = charges.iter().map(|charge| charge.command(api, request, &charge.quota()));
+                Command::Objects([Ok(write.clone())].into_iter().chain(quotas).collect::<Result<_, _>>()?)
+            }
+        };
+        let command = api.attributed(command, || vec![author(context), api_server()]);
+        match commit(&*api.store, command, context.deadline).await {
+            Err(WriteError::Refused(Refusal::Conflict { .. } | Refusal::NotFound)) if !is_outdated(api, write) => {}
+            outcome => return outcome,
+        }
+        // The refused command has confirmed this snapshot. During another round there could be room again, for another lost race.
+        charges = ledger::at(request, demand, &api.store.snapshot()).map_err(WriteError::OnSnapshot)?;
+    }
+}
+
+/// The charges as the log orders them. Without that, whole quotas are written over the revisions that were read.
+fn ordered(api: &Api, demand: &Demand, charges: &[Charge]) -> Option<Vec<raft_state::Charge>> {
+    (api.config.all_know_charges)().then(|| charges.iter().map(|charge| charge.ordered(demand)).collect())?
+}
+
+/// Whether the object of an update has changed. Any other conflict is with a quota.
+fn is_outdated(api: &Api, write: &ObjectCommand) -> bool {
+    let Expect::At(expected) = write.expect else { return false };
+    api.store.snapshot().get(&write.key).is_none_or(|object| object.mod_revision != expected)
+}

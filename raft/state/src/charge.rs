@@ -1,0 +1,100 @@
+//! Charges: additions to the usage of a ResourceQuota, which the log orders.
+//!
+//! The proposer decides what a write costs and what the limits are. The state machine only adds and compares, so writes through
+//! different masters do not race for the quota's revision. How it reads and writes `status.used` is part of the log's format.
+
+mod amount;
+
+use bytes::Bytes;
+use planted_bugs::planted;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
+
+pub use self::amount::{Amount, Notation};
+use crate::{Entry, Payload};
+
+/// The beginning of the usage in a quota's JSON. The status comes last, so the last match is the right one.
+const USED: &[u8] = br#""used":{"#;
+
+/// What one write adds to one quota.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Charge {
+    /// The key of the quota.
+    pub key: Bytes,
+    /// The digest of all of the quota but its usage: the charge holds for these limits and scopes only.
+    definition: u128,
+    items: Vec<ChargeItem>,
+}
+
+/// What a write adds to the usage of one resource.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChargeItem {
+    /// The name in `status.used`.
+    pub resource: String,
+    /// The addition.
+    pub amount: Amount,
+    /// The most that the sum may be, in billionths.
+    pub limit: u128,
+}
+
+/// The usage of a stored quota, with the charges since.
+pub struct Usage {
+    pub(crate) key: Bytes,
+    splice_at: u32,
+    /// The quota's JSON without the members of `status.used`, and the offset where they belong.
+    rest: (Vec<u8>, usize),
+    definition: u128,
+    amounts: Vec<(String, Amount)>,
+}
+
+/// New amounts of a [`Usage`], each with its position.
+pub(crate) struct Sums(Vec<(usize, Amount)>);
+
+impl Usage {
+    /// `None` unless the entry is a quota with canonical amounts, and not encrypted: apply cannot draw a nonce.
+    pub fn of(stored: &Entry) -> Option<Self> {
+        let splice_at = stored.spliced().filter(|_| !stored.is_sealed())?.at;
+        let mut json = stored.proposed();
+        let start = memchr::memmem::rfind(&json, USED).filter(|at| *at >= splice_at as usize)? + USED.len();
+        let end = start + memchr::memchr(b'}', &json[start..])?;
+        let amounts = str::from_utf8(&json[start..end]).ok()?.split(',').map(read_member).collect::<Option<_>>()?;
+        json.drain(start..end);
+        Some(Self { key: stored.key_bytes(), splice_at, definition: xxh3_128(&json), rest: (json, start), amounts })
+    }
+
+    /// A charge of this quota; `None` when the state machine would refuse it at this usage.
+    pub fn charge(&self, items: Vec<ChargeItem>) -> Option<Charge> {
+        let charge = Charge { key: self.key.clone(), definition: self.definition, items };
+        self.sums(&charge).map(|_| charge)
+    }
+
+    /// The amounts after a charge; `None` when one would exceed its limit, or the quota's definition has changed.
+    pub(crate) fn sums(&self, charge: &Charge) -> Option<Sums> {
+        let sum = |item: &ChargeItem| {
+            let at = self.amounts.iter().position(|(resource, _)| *resource == item.resource)?;
+            let sum = self.amounts[at].1.plus(item.amount)?;
+            (sum.billionths <= item.limit || planted!(QuotaChargedBlindly)).then_some((at, sum))
+        };
+        let sums = charge.items.iter().map(sum).collect::<Option<_>>();
+        sums.filter(|_| charge.definition == self.definition).map(Sums)
+    }
+
+    pub(crate) fn set(&mut self, sums: Sums) {
+        for (at, sum) in sums.0 {
+            self.amounts[at].1 = sum;
+        }
+    }
+
+    /// The quota with its new usage.
+    pub(crate) fn payload(&self) -> Payload {
+        let members: Vec<_> = self.amounts.iter().map(|(name, amount)| format!(r#""{name}":"{amount}""#)).collect();
+        let (head, tail) = self.rest.0.split_at(self.rest.1);
+        Payload::Object { json: [head, members.join(",").as_bytes(), tail].concat().into(), splice_at: self.splice_at }
+    }
+}
+
+/// Reads `"name":"amount"`.
+fn read_member(member: &str) -> Option<(String, Amount)> {
+    let (resource, amount) = member.strip_prefix('"')?.strip_suffix('"')?.split_once(r#"":""#)?;
+    Some((resource.to_owned(), Amount::parse(amount)?))
+}

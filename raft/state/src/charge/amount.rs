@@ -1,0 +1,93 @@
+//! Amounts in a quota's usage: Kubernetes' quantities, as far as they are canonical and not negative.
+//!
+//! The API has its own, complete quantities. These must never change, because all builds must write the same bytes.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// Each suffix stands for a thousand of the one before, from a billionth on.
+const DECIMAL: [&str; 10] = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
+/// Each suffix stands for 1,024 of the one before, from one on.
+const BINARY: [&str; 7] = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
+/// One is so many powers of ten above the unit of amounts.
+const ONE_POWER: u32 = 9;
+const ONE: u128 = 10_u128.pow(ONE_POWER);
+
+/// An amount, and how it is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Amount {
+    /// The amount.
+    pub billionths: u128,
+    /// Its family of suffixes.
+    pub notation: Notation,
+}
+
+/// A family of suffixes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Notation {
+    /// `m`, `k`, `M` …
+    Decimal,
+    /// `Ki`, `Mi` …
+    Binary,
+    /// `e3`
+    Exponent,
+}
+
+impl Amount {
+    /// The largest amount, in billionths. Kubernetes caps binary amounts there.
+    pub const BILLIONTHS_MAX: u128 = i64::MAX as u128 * ONE;
+
+    /// Reads a whole number with a suffix.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (digits, suffix) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+        let step = |suffixes: &[&str]| (0..).zip(suffixes).find(|(_, known)| **known == suffix).map(|(step, _)| step);
+        let (unit, notation) = match (step(&DECIMAL), step(&BINARY)) {
+            (Some(step), _) => (1000_u128.pow(step), Notation::Decimal),
+            (_, Some(step)) => (1024_u128.pow(step) * ONE, Notation::Binary),
+            _ => {
+                let power = ONE_POWER.checked_add_signed(suffix.strip_prefix('e')?.parse().ok()?)?;
+                (10_u128.checked_pow(power)?, Notation::Exponent)
+            }
+        };
+        Self::bounded(digits.parse::<u128>().ok()?.checked_mul(unit)?, notation)
+    }
+
+    /// The sum, written as the first is; as the second when the first is nothing.
+    pub fn plus(self, other: Self) -> Option<Self> {
+        let notation = if self.billionths == 0 { other.notation } else { self.notation };
+        Self::bounded(self.billionths.checked_add(other.billionths)?, notation)
+    }
+
+    fn bounded(billionths: u128, notation: Notation) -> Option<Self> {
+        (billionths <= Self::BILLIONTHS_MAX).then_some(Self { billionths, notation })
+    }
+}
+
+/// With the largest suffix that leaves no fraction. Binary suffixes say neither fractions nor what is below 1,024.
+impl fmt::Display for Amount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { billionths, notation } = *self;
+        if billionths == 0 {
+            return f.write_str("0");
+        }
+        if notation == Notation::Binary && billionths.is_multiple_of(ONE) && billionths >= 1024 * ONE {
+            let (number, step) = reduce(billionths / ONE, 1024, BINARY.len() - 1);
+            return write!(f, "{number}{}", BINARY[step]);
+        }
+        let (number, step) = reduce(billionths, 1000, DECIMAL.len() - 1);
+        match 3 * step.cast_signed() - ONE_POWER as isize {
+            power if power != 0 && notation == Notation::Exponent => write!(f, "{number}e{power}"),
+            _ => write!(f, "{number}{}", DECIMAL[step]),
+        }
+    }
+}
+
+/// Divides a number by a base for as long as nothing remains, and counts the steps.
+fn reduce(mut number: u128, base: u128, steps_max: usize) -> (u128, usize) {
+    let mut steps = 0;
+    while steps < steps_max && number.is_multiple_of(base) {
+        (number, steps) = (number / base, steps + 1);
+    }
+    (number, steps)
+}
