@@ -38,6 +38,8 @@ pub enum Done {
     Resized(String, Option<ResourceRequirements>, ResourceList),
     /// The id of an instance whose pre-stop hook has run.
     PreStopped(String),
+    /// The id of an instance that the runtime has stopped.
+    Stopped(String),
     Released,
 }
 
@@ -139,6 +141,7 @@ impl Executor {
             Action::Stop { id, grace_s, why, .. } => {
                 self.context.events.of(&self.pod, self.container(&id)).normal("Killing", &why);
                 self.stop(&id, grace_s).await.map_err(failed("FailedKillPod"))?;
+                return Ok(Done::Stopped(id));
             }
             Action::Resize(id) => return self.resize(id).await.map_err(failed("ResizeError")),
             Action::Remove(id) => self.remove(&id).await.map_err(failed("FailedKillPod"))?,

@@ -345,6 +345,12 @@ impl Worker {
             }
             Ok(Done::Released) => self.observed.released = true,
             Ok(Done::PreStopped(id)) => drop(self.observed.pre_stopped.insert(id)),
+            Ok(Done::Stopped(id)) => {
+                if let Some(Failure { reason, message, .. }) = self.observed.confirm_stop(id, now_us()) {
+                    self.context.events.warning(&self.pod, reason, message);
+                }
+                return;
+            }
             Err(failed) => {
                 failed.record(&self.context, &self.pod, &target);
                 return self.observed.fail(target, failed.reason, failed.message, now_us());

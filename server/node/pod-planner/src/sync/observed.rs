@@ -37,6 +37,8 @@ pub struct Observed {
     pub starting: Option<String>,
     /// The ids of the instances whose pre-stop hook has run ahead of their stop.
     pub pre_stopped: BTreeSet<String>,
+    /// The ids of the instances whose stop has succeeded.
+    pub stopped: BTreeSet<String>,
     /// The ids of the instances that were stopped because their spec changed. They restart whatever the policy.
     pub replaced: BTreeSet<String>,
     /// The last action of each target, where it failed.
@@ -214,6 +216,20 @@ impl Observed {
         let backoff_us =
             doubled(failure.backoff_us, if reason == "ErrImagePull" { CRASH_BACKOFF_US } else { RETRY_BACKOFF_US });
         *failure = Failure { reason, message, at_us, backoff_us };
+    }
+
+    /// Records a stop that the runtime has confirmed. A second one counts as a failure, which is returned: containerd goes on
+    /// listing an instance as running when it cannot store its exit.
+    pub fn confirm_stop(&mut self, id: String, at_us: i64) -> Option<&Failure> {
+        let target = Target::Id(id.clone());
+        self.stopped.retain(|id| self.instances.iter().any(|instance| instance.id == *id));
+        if self.stopped.insert(id) {
+            self.failures.remove(&target);
+        } else {
+            let message = "the runtime has stopped a container, and still lists it as running".to_owned();
+            self.fail(target.clone(), "FailedKillPod", message, at_us);
+        }
+        self.failures.get(&target)
     }
 
     /// The instances of a container that were started, the newest first.

@@ -332,6 +332,22 @@ fn every_container_has_its_first_start_before_all_restart() {
 }
 
 #[test]
+fn stops_without_an_effect_back_off() {
+    let mut world = World::new(json!({"containers": [{"name": "a"}]}));
+    world.settle();
+    world.pod["spec"]["containers"][0]["image"] = "other".into();
+    for expected_us in [None, Some(250_000), Some(500_000)] {
+        let plan = step(Pod::of(&world.pod), &world.observed, world.now_us);
+        assert!(matches!(plan.actions[..], [Action::Stop { .. }]), "{plan:?}");
+        world.observed.confirm_stop("a0".to_owned(), world.now_us);
+        let next = step(Pod::of(&world.pod), &world.observed, world.now_us);
+        assert_eq!(next.again_at_us.map(|at_us| at_us - world.now_us), expected_us);
+        assert_eq!(next.actions.is_empty(), expected_us.is_some());
+        world.now_us += expected_us.unwrap_or(0);
+    }
+}
+
+#[test]
 fn each_end_of_a_container_is_new_once() {
     let mut world = World::new(json!({"containers": [{"name": "a"}]}));
     world.settle();
