@@ -141,7 +141,7 @@ async fn charges_wait_for_an_update_that_keeps_losing() {
         let follower = FollowerStore::of(store.clone());
         let server = Server::over(store.clone(), store.clone()).await;
         let administrator = server.member(follower.clone(), |_| {}).await;
-        limit(&server, "small", "9").await;
+        limit(&administrator, "small", "9").await;
         let path = format!("{QUOTAS}/small/status");
         let lower = async || {
             let mut quota = server.get(&path).await.ok();
