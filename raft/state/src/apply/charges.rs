@@ -1,6 +1,9 @@
 //! Applying writes that are charged to quotas. A quota gets one new version for all charges in a row, at the latest when the entry ends.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use bytes::Bytes;
 
 use crate::charge::{Charge, Usage};
 use crate::command::{Attribution, Command, ObjectCommand};
@@ -13,7 +16,8 @@ const QUOTAS: &[u8] = b"/registry/core/resourcequotas/";
 /// The charges of a log entry that their quotas do not show yet.
 #[derive(Default)]
 pub(super) struct Unwritten {
-    usages: Vec<Usage>,
+    /// By the key of the quota.
+    usages: BTreeMap<Bytes, Usage>,
     /// For the history: the time of a write among them, and its last author, who stands for the quotas.
     attribution: Option<Attribution>,
 }
@@ -22,7 +26,7 @@ impl Unwritten {
     /// Whether a command may read or write one of these quotas, other than by a charge.
     pub(super) fn concerns(&self, command: &Command) -> bool {
         match command.unattributed() {
-            Command::Object(write) | Command::Charged(write, _) => self.position(&write.key).is_some(),
+            Command::Object(write) | Command::Charged(write, _) => self.usages.contains_key(&write.key),
             _ => !self.usages.is_empty(),
         }
     }
@@ -34,10 +38,6 @@ impl Unwritten {
                 |by: &Attribution| Attribution { authors: by.authors.last().cloned().into_iter().collect(), ..*by };
             self.attribution = by.map(of_quotas);
         }
-    }
-
-    fn position(&self, key: &[u8]) -> Option<usize> {
-        self.usages.iter().position(|usage| usage.key == key)
     }
 }
 
@@ -57,19 +57,18 @@ impl State {
                 return Err(Refusal::Exists { mod_revision: stored.mod_revision });
             }
             let conflict = || Refusal::Conflict { mod_revision: stored.mod_revision };
-            let (sums, read) = match self.unwritten.position(&charge.key) {
-                Some(at) => (self.unwritten.usages[at].sums(charge), None),
+            let (sums, read) = match self.unwritten.usages.get(&charge.key) {
+                Some(usage) => (usage.sums(charge), None),
                 None => Usage::of(stored).map(|usage| (usage.sums(charge), Some(usage))).ok_or_else(conflict)?,
             };
             accepted.push((&charge.key, sums.ok_or_else(conflict)?, read));
         }
         let outcome = self.object(write, applied)?;
         for (key, sums, read) in accepted {
-            let at = self.unwritten.position(key).unwrap_or_else(|| {
-                self.unwritten.usages.extend(read);
-                self.unwritten.usages.len() - 1
-            });
-            self.unwritten.usages[at].set(sums);
+            self.unwritten.usages.extend(read.map(|usage| (key.clone(), usage)));
+            if let Some(usage) = self.unwritten.usages.get_mut(key) {
+                usage.set(sums);
+            }
         }
         Ok(outcome)
     }
@@ -78,11 +77,10 @@ impl State {
     pub(super) fn write_charges(&mut self, applied: &mut ApplyResult) {
         let Unwritten { usages, attribution } = std::mem::take(&mut self.unwritten);
         let first_event = applied.events.len();
-        for usage in usages {
+        for (key, usage) in usages {
             let mut change = Change::at(self.live.scalars.revision + 1);
-            let (payload, previous) = (usage.payload(), self.live.get(&usage.key).cloned());
-            self.put(&mut change, usage.key, payload, 0, previous)
-                .expect("plain JSON, whose revision goes where it was");
+            let (payload, previous) = (usage.payload(), self.live.get(&key).cloned());
+            self.put(&mut change, key, payload, 0, previous).expect("plain JSON, whose revision goes where it was");
             self.commit(change, applied);
         }
         self.history.record(attribution.as_ref(), &applied.events[first_event..], &mut applied.delta.history);
@@ -107,14 +105,12 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
     use crate::charge::{Amount, ChargeItem};
+    use crate::keyring::NoKeys;
     use crate::{Action, CommandId, Expect, Payload, SequencedCommand};
 
     const QUOTA: &str = "/registry/core/resourcequotas/n/q";
-    use crate::keyring::NoKeys;
 
     struct Log(State, u64);
 
@@ -205,6 +201,22 @@ mod tests {
             let outcomes = log.apply(vec![set_quota(Expect::At(2), hard, "0"), log.create("a")]).outcomes;
             assert_eq!((&outcomes[1], log.has_quota(hard, used)), (&expected, true));
         }
+    }
+
+    #[test]
+    fn a_charge_of_many_resources_is_added_to_each() {
+        let names: Vec<_> = (0..50_000).map(|number| format!("requests.example.com/r{number:05}")).collect();
+        let quota = |used| {
+            let members: Vec<_> = names.iter().map(|name| format!(r#""{name}":"{used}""#)).collect();
+            format!(r#"{{"status":{{"used":{{{}}}}}}}"#, members.join(","))
+        };
+        let mut log = Log::with_quota("0");
+        log.apply(vec![Command::Object(write(QUOTA, Expect::Any, quota(1)))]);
+        let amount = Amount::parse("2").unwrap();
+        let items = names.iter().map(|name| ChargeItem { resource: name.clone(), amount, limit: u128::MAX }).collect();
+        let charge = Usage::of(log.0.live.get(QUOTA.as_bytes()).unwrap()).unwrap().charge(items).unwrap();
+        log.apply(vec![Command::Charged(write("a", Expect::Absent, "{}".to_owned()), vec![charge])]);
+        assert!(log.0.live.get(QUOTA.as_bytes()).unwrap().same_as(quota(3).as_bytes()));
     }
 
     #[test]

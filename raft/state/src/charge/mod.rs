@@ -5,6 +5,8 @@
 
 mod amount;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use planted_bugs::planted;
 use serde::{Deserialize, Serialize};
@@ -39,16 +41,16 @@ pub struct ChargeItem {
 
 /// The usage of a stored quota, with the charges since.
 pub struct Usage {
-    pub(crate) key: Bytes,
+    key: Bytes,
     splice_at: u32,
     /// The quota's JSON without the members of `status.used`, and the offset where they belong.
     rest: (Vec<u8>, usize),
     definition: u128,
-    amounts: Vec<(String, Amount)>,
+    amounts: BTreeMap<String, Amount>,
 }
 
-/// New amounts of a [`Usage`], each with its position.
-pub(crate) struct Sums(Vec<(usize, Amount)>);
+/// New amounts of a [`Usage`], by resource.
+pub(crate) struct Sums<'a>(Vec<(&'a str, Amount)>);
 
 impl Usage {
     /// `None` unless the entry is a quota with canonical amounts, and not encrypted: apply cannot draw a nonce.
@@ -65,23 +67,24 @@ impl Usage {
     /// A charge of this quota; `None` when the state machine would refuse it at this usage.
     pub fn charge(&self, items: Vec<ChargeItem>) -> Option<Charge> {
         let charge = Charge { key: self.key.clone(), definition: self.definition, items };
-        self.sums(&charge).map(|_| charge)
+        self.sums(&charge).is_some().then_some(charge)
     }
 
     /// The amounts after a charge; `None` when one would exceed its limit, or the quota's definition has changed.
-    pub(crate) fn sums(&self, charge: &Charge) -> Option<Sums> {
-        let sum = |item: &ChargeItem| {
-            let at = self.amounts.iter().position(|(resource, _)| *resource == item.resource)?;
-            let sum = self.amounts[at].1.plus(item.amount)?;
-            (sum.billionths <= item.limit || planted!(QuotaChargedBlindly)).then_some((at, sum))
+    pub(crate) fn sums<'a>(&self, charge: &'a Charge) -> Option<Sums<'a>> {
+        let sum = |item: &'a ChargeItem| {
+            let sum = self.amounts.get(&item.resource)?.plus(item.amount)?;
+            (sum.billionths <= item.limit || planted!(QuotaChargedBlindly)).then_some((&*item.resource, sum))
         };
         let sums = charge.items.iter().map(sum).collect::<Option<_>>();
         sums.filter(|_| charge.definition == self.definition).map(Sums)
     }
 
-    pub(crate) fn set(&mut self, sums: Sums) {
-        for (at, sum) in sums.0 {
-            self.amounts[at].1 = sum;
+    pub(crate) fn set(&mut self, sums: Sums<'_>) {
+        for (resource, sum) in sums.0 {
+            if let Some(amount) = self.amounts.get_mut(resource) {
+                *amount = sum;
+            }
         }
     }
 
