@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 const REGION_BYTES: usize = 2 << 20;
 
 /// More than a reader allocates between two calls.
-const AHEAD_BYTES: usize = 512 << 10;
+const AHEAD_BYTES: usize = 1536 << 10;
 
 /// About what a region of small pages takes. A huge page takes a quarter of it, or else three times as much.
 const SMALL_PAGES_TIME: Duration = Duration::from_millis(1);

@@ -28,9 +28,9 @@ const ADVICE_BYTES: usize = 128 << 10;
 /// A state of so many bytes on disk is loaded into prefaulted memory. A few MB of that stay empty.
 const PREFAULT_BYTES_MIN: u64 = 64 << 20;
 
-/// A reader hands over so many bytes at a time, and is so many batches ahead at most.
-const BATCH_BYTES: usize = 256 << 10;
-const BATCHES_AHEAD: usize = 32;
+/// A reader hands over so many bytes at a time, and is so many batches ahead at most. Each batch wakes the thread that builds the maps.
+const BATCH_BYTES: usize = 1 << 20;
+const BATCHES_AHEAD: usize = 8;
 
 /// The versions from a revision up to the next stretch, and about where they are stored.
 struct Stretch {
