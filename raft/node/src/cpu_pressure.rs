@@ -1,9 +1,11 @@
-//! CPU pressure: whether the kernel makes a thread wait for a processor.
+//! CPU pressure: whether the kernel makes a thread wait for a processor, and whether one is idle just now.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
+use std::thread::available_parallelism;
 use std::time::Duration;
 
+use rustix::fs::{PROC_SUPER_MAGIC, fstatfs};
 use tokio::time::Instant;
 
 use crate::environment::simulation::is_simulated;
@@ -76,10 +78,42 @@ impl CpuPressure {
     }
 }
 
+/// The threads of this machine that could run.
+pub(crate) struct RunQueues {
+    /// `/proc/loadavg`, opened once.
+    loadavg: Option<File>,
+    processors: usize,
+}
+
+impl RunQueues {
+    pub(crate) fn open() -> Self {
+        // In some containers a program answers for this file, and Raft's thread must not wait for one.
+        let is_kernels = |file: &File| fstatfs(file).is_ok_and(|system| system.f_type == PROC_SUPER_MAGIC);
+        let loadavg = if is_simulated() { None } else { File::open("/proc/loadavg").ok().filter(is_kernels) };
+        Self { loadavg, processors: available_parallelism().map_or(1, usize::from) }
+    }
+
+    /// Run queues that fill all processors, or never do.
+    #[cfg(test)]
+    pub(crate) fn fixed(are_full: bool) -> Self {
+        Self { processors: if are_full { 0 } else { usize::MAX }, loadavg: File::open("/proc/loadavg").ok() }
+    }
+
+    /// Whether all processors would stay busy if this thread slept. True where the kernel does not say.
+    pub(crate) fn fill_all_processors(&self) -> bool {
+        self.runnable().is_none_or(|threads| threads > self.processors)
+    }
+
+    /// The first number of the fourth field, as in `0.20 0.18 0.12 1/80 11206`.
+    fn runnable(&self) -> Option<usize> {
+        let mut text = [0; 64];
+        let length = self.loadavg.as_ref()?.read_at(&mut text, 0).ok()?;
+        str::from_utf8(&text[..length]).ok()?.split([' ', '/']).nth(3)?.parse().ok()
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use std::thread::available_parallelism;
-
     use super::*;
 
     #[test]
@@ -112,6 +146,21 @@ mod tests {
             threads.into_iter().map(|thread| thread.join().expect("no panic")).filter(|is_high| *is_high).count()
         });
         assert!(high >= busy / 2, "{high} of {busy}");
+    }
+
+    #[test]
+    fn processors_are_filled_by_more_threads_than_this_one_and_one_for_each_of_the_others() {
+        for (loadavg, is_filled) in [
+            ("0.20 0.18 0.12 1/80 11206\n", false),
+            ("9.20 9.18 9.12 4/80 11206\n", false),
+            ("0.20 0.18 0.12 5/80 11206\n", true),
+            ("1200.20 1100.18 1000.12 1300/99000 4194303\n", true),
+            ("", true),
+        ] {
+            let file = tempfile::tempfile().expect("a file");
+            file.write_all_at(loadavg.as_bytes(), 0).expect("room on the disk");
+            assert_eq!(RunQueues { loadavg: Some(file), processors: 4 }.fill_all_processors(), is_filled, "{loadavg}");
+        }
     }
 
     #[test]

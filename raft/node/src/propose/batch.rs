@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::errors::ClientWriteError;
@@ -23,8 +24,8 @@ use crate::types::Commands;
 /// flight, a proposal waits for up to two round trips; with many, batches are small and fsyncs frequent.
 const ENTRIES_IN_FLIGHT: usize = 3;
 
-/// A round is the time from the proposal of an entry to its commit.
-const PACING: PacingPolicy = PacingPolicy { rounds: 1.5, callers_min: 2 };
+/// A round is the time from the proposal of an entry to its commit. Proposals that come alone probably depend on each other.
+const PACING: PacingPolicy = PacingPolicy { interval_for_each: Duration::from_micros(500), callers_min: 2 };
 
 /// A proposal that waits for the next log entry.
 pub(crate) struct QueuedProposal {
@@ -90,21 +91,15 @@ pub(crate) async fn run(
 ) {
     let slots = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT));
     let mut pacing = BatchPacing::new(PACING);
+    let is_pressure_high = || metrics.is_cpu_pressure_high.load(Ordering::Relaxed);
     let mut left_over = None;
     loop {
-        let first = match left_over.take() {
-            // The last entry was full, and so the next one may be: no reason to wait.
-            Some(proposal) => proposal,
-            None => {
-                let Some(proposal) = queue.recv().await else { return };
-                pacing.wait(|| metrics.is_cpu_pressure_high.load(Ordering::Relaxed)).await;
-                proposal
-            }
-        };
+        let first = if left_over.is_some() { left_over.take() } else { queue.recv().await };
+        let Some(first) = first else { return };
         let Ok(slot) = slots.clone().acquire_owned().await else { return };
         let mut batch = vec![first];
         let mut bytes = batch[0].encoded.len();
-        while let Ok(proposal) = queue.try_recv() {
+        while let Some(proposal) = pacing.next(&mut queue, batch.len(), is_pressure_high).await {
             if bytes + proposal.encoded.len() > limits.batch_bytes {
                 left_over = Some(proposal);
                 break;
@@ -125,20 +120,19 @@ pub(crate) async fn run(
         let spans: Vec<Span> = traces.map(|trace| commit_span(trace, batch.len())).collect();
         let mut results: Vec<ResultSender> = batch.into_iter().map(|proposal| proposal.result).collect();
         metrics.batch_proposals.record(results.len() as u64);
-        pacing.begin_round(results.len());
+        let round = pacing.begin_round(results.len());
         let (responder, committed, completed) = ProgressResponder::new();
         let started = Instant::now();
         if raft.client_write_ff(Commands(payload), Some(responder)).await.is_err() {
             refuse_all(results, left_over, queue).await;
             return;
         }
-        let (metrics, round_time) = (metrics.clone(), pacing.round_time().clone());
+        let metrics = metrics.clone();
         tokio::spawn(async move {
             let is_committed = committed.await.is_ok();
-            drop((slot, spans));
+            drop((slot, round, spans));
             if is_committed {
                 metrics.commit_us.record_elapsed(started);
-                round_time.record(started.elapsed());
                 results.drain(..).for_each(|sender| sender.end_attempt(LogResult::Committed));
             }
             let result = match completed.await {

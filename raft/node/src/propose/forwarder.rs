@@ -16,8 +16,9 @@ use crate::propose::batch::LogResult;
 use crate::state::pending_proposals::PendingProposals;
 
 /// Messages that the leader has not answered yet, at most. Other proposals gather meanwhile for the next message, as
-/// they do at the leader for the next entry: a message costs far more than one more proposal in it.
-const MESSAGES_IN_FLIGHT: usize = 2;
+/// they do at the leader for the next entry: a message costs far more than one more proposal in it. With fewer, the leader would
+/// [wait](super::pacing) for proposals that are held here.
+const MESSAGES_IN_FLIGHT: usize = 8;
 
 /// Proposals and bytes in a message, at most. A single large proposal may exceed the bytes.
 const MESSAGE_PROPOSALS: usize = 256;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::{iter, mem};
 
 use api_proto::peer as pb;
 use futures::FutureExt;
@@ -33,7 +34,7 @@ pub(crate) const PARTNER_WAIT: Duration = Duration::from_millis(10);
 
 /// A round is a confirmation. It mostly takes less than the resolution of timers, so that waiting pays only for many
 /// reads.
-const PACING: PacingPolicy = PacingPolicy { rounds: 2.0, callers_min: 64 };
+const PACING: PacingPolicy = PacingPolicy { interval_for_each: Duration::from_micros(100), callers_min: 64 };
 
 /// A read that waits for its index.
 pub(crate) struct PendingRead {
@@ -139,8 +140,7 @@ impl ReadIndexConfirmer {
                     None => return,
                 }
             }
-            pacing.wait(|| pressure.is_high()).await;
-            while let Ok(burst) = queue.try_recv() {
+            while let Some(burst) = pacing.next(&mut queue, reads.len(), || pressure.is_high()).await {
                 reads.extend(burst);
             }
             reads.retain(|read| !read.index.is_closed());
@@ -152,7 +152,7 @@ impl ReadIndexConfirmer {
                 continue;
             }
             let started = Instant::now();
-            pacing.begin_round(reads.len());
+            let _round = pacing.begin_round(reads.len());
             let mut change = self.leader.clone();
             let confirmation = self.round(&mut requests, &view);
             // An answer of a leader that was deposed meanwhile still counts, but none is waited for.
@@ -163,15 +163,14 @@ impl ReadIndexConfirmer {
             };
             match confirmed {
                 Some(index) => {
+                    let mut later: Vec<_> = iter::from_fn(|| queue.try_recv().ok()).flatten().collect();
                     if planted!(StaleReadIndex) {
-                        while let Ok(burst) = queue.try_recv() {
-                            reads.extend(burst);
-                        }
+                        reads.append(&mut later);
                     }
+                    pacing.count(later.len());
                     self.record_round(started, reads.len());
                     self.is_quiet.store(reads.len() == 1 && started.elapsed() < PARTNER_WAIT / 2, Ordering::Relaxed);
-                    pacing.round_time().record(started.elapsed());
-                    for read in reads.drain(..) {
+                    for read in mem::replace(&mut reads, later) {
                         // An error: the reader has given up.
                         let _ = read.index.send(index);
                     }
