@@ -32,7 +32,7 @@ use crate::metrics::{Metrics, increment};
 use crate::propose::manager_window::ManagerWindow;
 use crate::propose::router::ProposalQueue;
 use crate::raft_status::RaftStatus;
-use crate::read::lone_read::LoneReads;
+use crate::read::direct_reads::DirectReads;
 use crate::read::read_index::ReadIndexQueue;
 use crate::shutdown::MemberThreads;
 use crate::state::applied::AppliedState;
@@ -47,7 +47,7 @@ const STOP_THREADS: Duration = Duration::from_secs(5);
 
 /// A member: its Raft core, its peer port, its log and its state.
 ///
-/// Its own threads run all of it but lone reads, so the methods may be called from any tokio runtime. Stop it with [`Node::shutdown`];
+/// Its own threads run all of it but direct reads, so the methods may be called from any tokio runtime. Stop it with [`Node::shutdown`];
 /// a node that is merely dropped stops without handing leadership over.
 pub struct Node {
     pub(crate) cluster_id: String,
@@ -56,7 +56,7 @@ pub struct Node {
     pub(crate) proposals: ProposalQueue,
     pub(crate) manager_window: Arc<ManagerWindow>,
     pub(crate) read_index: ReadIndexQueue,
-    pub(crate) lone_reads: LoneReads,
+    pub(crate) direct_reads: DirectReads,
     pub(crate) leases: LeaseQueue,
     pub(crate) write_refusal: Arc<CurrentRefusal>,
     pub(crate) levels: Arc<FeatureLevels>,
@@ -375,7 +375,7 @@ impl Node {
             ReadLevel::Linearizable if planted!(StaleFollowerRead) => Ok(reader.snapshot()),
             ReadLevel::Linearizable => {
                 let index = async {
-                    match self.lone_reads.confirm().await {
+                    match self.direct_reads.confirm().await {
                         Some(index) => Ok(index),
                         None => self.read_index.request(false).await,
                     }

@@ -36,7 +36,7 @@ use crate::peer::headers::MessageHeaders;
 use crate::peer::network::{PeerNetworkFactory, SentSnapshotCheck};
 use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::raft::Raft;
-use crate::read::lone_read::LoneReads;
+use crate::read::direct_reads::DirectReads;
 use crate::read::read_index::ReadIndexQueue;
 use crate::repair;
 use crate::repair::rebuild::{self, OpenError};
@@ -300,7 +300,7 @@ fn run(
         proposals,
         manager_window: Arc::new(propose::manager_window::ManagerWindow::new()),
         read_index: read_index.clone(),
-        lone_reads: LoneReads::new(confirmer.clone(), callers),
+        direct_reads: DirectReads::new(confirmer.clone(), callers),
         leases: leases.clone(),
         write_refusal: responder.write_refusal.clone(),
         levels: responder.levels.clone(),

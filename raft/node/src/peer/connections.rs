@@ -55,8 +55,8 @@ pub(crate) enum Lane {
     Forward,
     /// Snapshots.
     Bulk,
-    /// Read indexes that a reader asks for by itself. This connection is not served by Raft's threads.
-    LoneRead,
+    /// Read indexes that readers ask for by themselves. This connection is not served by Raft's threads.
+    DirectRead,
 }
 
 /// The other members: connections to them, and what this member knows of them.

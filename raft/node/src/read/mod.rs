@@ -7,7 +7,7 @@ use crate::log::pending_writes::PendingWrites;
 use crate::read::pair::Standings;
 use crate::read::read_index::ReadIndexConfirmer;
 
-pub(crate) mod lone_read;
+pub(crate) mod direct_reads;
 pub(crate) mod pair;
 pub(crate) mod read_index;
 pub(crate) mod readiness;

@@ -36,6 +36,9 @@ pub(crate) const PARTNER_WAIT: Duration = Duration::from_millis(10);
 /// reads.
 const PACING: PacingPolicy = PacingPolicy { interval_for_each: Duration::from_micros(100), callers_min: 64 };
 
+/// Larger rounds run on Raft's thread, which paces them.
+pub(super) const DIRECT_READS_MAX: usize = PACING.callers_min / 2;
+
 /// A read that waits for its index.
 pub(crate) struct PendingRead {
     /// Whether this member must confirm it as the leader: a follower asks.
@@ -85,7 +88,7 @@ pub(crate) struct ReadIndexConfirmer {
     pub(crate) metrics: Arc<Metrics>,
     /// The longest that one attempt may take.
     pub(crate) timeout: Duration,
-    /// Whether the last round had one read, and took less than half of [`PARTNER_WAIT`].
+    /// Whether the last round had at most [`DIRECT_READS_MAX`] reads, and took less than half of [`PARTNER_WAIT`].
     pub(crate) is_quiet: Arc<AtomicBool>,
 }
 
@@ -169,7 +172,8 @@ impl ReadIndexConfirmer {
                     }
                     pacing.count(later.len());
                     self.record_round(started, reads.len());
-                    self.is_quiet.store(reads.len() == 1 && started.elapsed() < PARTNER_WAIT / 2, Ordering::Relaxed);
+                    let is_quiet = reads.len() <= DIRECT_READS_MAX && started.elapsed() < PARTNER_WAIT / 2;
+                    self.is_quiet.store(is_quiet, Ordering::Relaxed);
                     for read in mem::replace(&mut reads, later) {
                         // An error: the reader has given up.
                         let _ = read.index.send(index);
