@@ -56,7 +56,7 @@ pub struct Node {
     pub(crate) proposals: ProposalQueue,
     pub(crate) manager_window: Arc<ManagerWindow>,
     pub(crate) read_index: ReadIndexQueue,
-    pub(crate) direct_reads: DirectReads,
+    pub(crate) direct_reads: Arc<DirectReads>,
     pub(crate) leases: LeaseQueue,
     pub(crate) write_refusal: Arc<CurrentRefusal>,
     pub(crate) levels: Arc<FeatureLevels>,

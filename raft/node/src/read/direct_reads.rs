@@ -1,8 +1,10 @@
-//! Direct reads: a read asks its peer from the runtime on which it has arrived, for itself and for those that wait with it.
+//! Direct reads: small rounds ask their peer from the runtime on which their reads have arrived.
 //!
 //! The way through Raft's thread and back wakes two more threads. But that thread keeps its pace when the API is overloaded, and
 //! paces large rounds. So it takes over when many reads come together, or when an answer is late.
 
+use std::mem::take;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
@@ -17,74 +19,44 @@ use crate::read::read_index::{DIRECT_READS_MAX, PARTNER_WAIT, PeerRequests, Read
 /// While reads share rounds, a round first lets the runtime's other tasks run so many times: the requests that have arrived join it.
 const YIELDS: usize = 3;
 
-/// Confirms reads, one round after the other. The first read of a round runs it.
+/// Confirms reads, one round after the other.
 pub(crate) struct DirectReads {
     confirmer: ReadIndexConfirmer,
     /// Locked during a round.
     requests: tokio::sync::Mutex<PeerRequests>,
-    next: NextRound,
+    /// The reads that wait for the next round.
+    next: Mutex<Vec<oneshot::Sender<u64>>>,
     /// Whether the last round had several reads.
     was_shared: AtomicBool,
     /// The runtime that has started the member. The connections run on it, and so callers elsewhere would gain nothing.
     runtime: runtime::Id,
 }
 
-/// The reads that wait for the next round beside its first one; `None` until there is a first one.
-#[derive(Default)]
-struct NextRound(Mutex<Option<Vec<oneshot::Sender<u64>>>>);
-
-enum Place<'a> {
-    First(OpenRound<'a>),
-    Joined(oneshot::Receiver<u64>),
-}
-
-impl NextRound {
-    fn join(&self) -> Place<'_> {
-        let mut next = self.0.lock();
-        let Some(joined) = &mut *next else {
-            *next = Some(Vec::new());
-            return Place::First(OpenRound(Some(self)));
-        };
-        let (sender, index) = oneshot::channel();
-        joined.push(sender);
-        Place::Joined(index)
-    }
-}
-
-/// Reads may join a round until this is closed or dropped. When its first read is cancelled, the others get no index.
-struct OpenRound<'a>(Option<&'a NextRound>);
-
-impl OpenRound<'_> {
-    fn close(&mut self) -> Vec<oneshot::Sender<u64>> {
-        self.0.take().and_then(|next| next.0.lock().take()).unwrap_or_default()
-    }
-}
-
-impl Drop for OpenRound<'_> {
-    fn drop(&mut self) {
-        self.close();
-    }
-}
-
 impl DirectReads {
-    pub(crate) fn new(confirmer: ReadIndexConfirmer, runtime: runtime::Id) -> Self {
+    pub(crate) fn new(confirmer: ReadIndexConfirmer, runtime: runtime::Id) -> Arc<Self> {
         let requests = confirmer.requests(Lane::DirectRead).into();
-        Self { confirmer, requests, next: NextRound::default(), was_shared: AtomicBool::default(), runtime }
+        Arc::new(Self { confirmer, requests, next: Mutex::default(), was_shared: AtomicBool::default(), runtime })
     }
 
     /// The index that a read which begins now must see applied; `None` when it must take the queue.
-    pub(crate) async fn confirm(&self) -> Option<u64> {
+    pub(crate) async fn confirm(self: &Arc<Self>) -> Option<u64> {
         if !self.confirmer.is_quiet.load(Ordering::Relaxed) || Handle::current().id() != self.runtime {
             return None;
         }
-        match self.next.join() {
-            Place::Joined(index) => index.await.ok(),
-            // Boxed, for the future of every request would be as large as this one.
-            Place::First(open) => Box::pin(self.run_round(open)).await,
+        let (sender, index) = oneshot::channel();
+        let is_first = {
+            let mut next = self.next.lock();
+            next.push(sender);
+            next.len() == 1
+        };
+        if is_first {
+            // In a task, for a reader that is cancelled, or not polled while its client is slow, must hold up no other.
+            tokio::spawn(self.clone().run_round());
         }
+        index.await.ok()
     }
 
-    async fn run_round(&self, mut open: OpenRound<'_>) -> Option<u64> {
+    async fn run_round(self: Arc<Self>) {
         let confirmer = &self.confirmer;
         let mut requests = self.requests.lock().await;
         // For a read that is alone, this would only wake another thread.
@@ -93,54 +65,28 @@ impl DirectReads {
                 tokio::task::yield_now().await;
             }
         }
-        if !confirmer.is_quiet.load(Ordering::Relaxed) {
-            return None;
-        }
         // A round may serve only reads that began before it.
-        let mut joined = if planted!(StaleReadIndex) { Vec::new() } else { open.close() };
+        let mut reads = take(&mut *self.next.lock());
+        if reads.is_empty() || !confirmer.is_quiet.load(Ordering::Relaxed) {
+            return;
+        }
         let (view, started) = (confirmer.leader.borrow().clone(), Instant::now());
         let index = timeout(PARTNER_WAIT, confirmer.round(&mut requests, &view)).await.ok().flatten();
         if planted!(StaleReadIndex) {
-            joined = open.close();
+            reads.append(&mut self.next.lock());
         }
-        self.was_shared.store(!joined.is_empty(), Ordering::Relaxed);
-        if index.is_none() || joined.len() >= DIRECT_READS_MAX {
+        self.was_shared.store(reads.len() > 1, Ordering::Relaxed);
+        if index.is_none() || reads.len() > DIRECT_READS_MAX {
             confirmer.is_quiet.store(false, Ordering::Relaxed);
         }
-        requests.failures += usize::from(index.is_none());
-        let index = index?;
-        confirmer.record_round(started, 1 + joined.len());
-        for read in joined {
+        let Some(index) = index else {
+            requests.failures += 1;
+            return;
+        };
+        confirmer.record_round(started, reads.len());
+        for read in reads {
             // An error: the reader has given up.
             let _ = read.send(index);
         }
-        Some(index)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::sync::oneshot::error::TryRecvError;
-
-    use super::*;
-
-    #[test]
-    fn a_read_joins_only_a_round_that_has_not_begun() {
-        let next = NextRound::default();
-        let (Place::First(mut first), Place::Joined(mut early)) = (next.join(), next.join()) else {
-            panic!("the first read opens a round, and the second joins it");
-        };
-        let joined = first.close();
-        let (Place::First(second), Place::Joined(mut late)) = (next.join(), next.join()) else {
-            panic!("a read after its beginning opens the next round");
-        };
-        for read in joined {
-            read.send(7).expect("it waits");
-        }
-        drop(first);
-        assert_eq!((early.try_recv(), late.try_recv()), (Ok(7), Err(TryRecvError::Empty)));
-        drop(second);
-        assert_eq!(late.try_recv(), Err(TryRecvError::Closed), "a cancelled first read holds up nobody");
-        assert!(matches!(next.join(), Place::First(_)));
     }
 }

@@ -400,3 +400,18 @@ async fn throughput() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_that_is_not_polled_holds_up_no_other() {
+    let cluster = Cluster::start(3).await;
+    let node = cluster.node(cluster.follower().await);
+    let read = || node.read(ReadLevel::Linearizable, Instant::now() + TIMEOUT);
+    let mut stalled = Vec::new();
+    // Rounds are direct only after a quick one.
+    for _ in 0..50 {
+        let mut begun = Box::pin(read());
+        drop(futures::FutureExt::now_or_never(&mut begun));
+        stalled.push(begun);
+        read().await.expect("a read");
+    }
+}
