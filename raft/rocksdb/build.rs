@@ -12,11 +12,10 @@ fn main() {
     println!("cargo::rustc-link-search=native={}", folder.display());
     println!("cargo::rustc-link-lib=static=rocksdb");
     println!("cargo::rustc-link-lib=stdc++");
-    for file in
-        ["build.rs".as_ref(), "compile.sh".as_ref(), "crc32c.cc".as_ref(), folder.join("librocksdb.a").as_path()]
-    {
-        println!("cargo::rerun-if-changed={}", file.display());
+    for file in ["build.rs", "compile.sh", "crc32c.cc", "xxh3.cc"] {
+        println!("cargo::rerun-if-changed={file}");
     }
+    println!("cargo::rerun-if-changed={}", folder.join("librocksdb.a").display());
     println!("cargo::rerun-if-env-changed=CXX");
 
     let bindings = bindgen::Builder::default()

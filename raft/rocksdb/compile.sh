@@ -23,7 +23,7 @@ manifest=$("${CARGO:-cargo}" metadata --manifest-path sources/Cargo.toml --locke
 rocksdb=$(dirname "$manifest")
 
 compiler=${CXX:-g++}
-key=$({ cat compile.sh crc32c.cc sources/Cargo.lock; "$compiler" --version; uname -m; } | sha256sum | cut -c 1-16)
+key=$({ cat compile.sh crc32c.cc xxh3.cc sources/Cargo.lock; "$compiler" --version; uname -m; } | sha256sum | cut -c 1-16)
 out=${XDG_CACHE_HOME:-$HOME/.cache}/trireme/rocksdb-$key
 mkdir -p "$out"
 cp "$rocksdb/rocksdb/include/rocksdb/c.h" "$out/c.h"
@@ -37,11 +37,11 @@ if [ -f "$out/librocksdb.a" ]; then echo "$out"; exit 0; fi
 work=$(mktemp -d "$out/build.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 # What Trireme never calls is left out; the linker names a function that is missed.
-unused='^(util/(build_version|crc32c\.)|tools/|test_util/transaction|db/(experimental|repair)|table/(sst_file_(dumper|reader)|external_table)'
+unused='^(util/(build_version|crc32c\.|xxhash\.)|tools/|test_util/transaction|db/(experimental|repair)|table/(sst_file_(dumper|reader)|external_table)'
 unused+='|utilities/(agg_merge|backup|blob_db|cache_dump|cassandra|debug|env_mirror|fault_injection|option_change|persistent_cache'
 unused+='|secondary_index|simulator_cache|sorted_run|transactions/(lock|optimistic|pessimistic|transaction|write)))'
 # What runs for each record that is read or written is a unit of its own, with -O2.
-hot='^(db/(db_iter|dbformat|memtable|write_batch|compaction/compaction_iterator)|memtable/skiplistrep|util/(comparator|xxhash)'
+hot='^(db/(db_iter|dbformat|memtable|write_batch|compaction/compaction_iterator)|memtable/skiplistrep|util/comparator'
 hot+='|table/(merging_iterator|block_based/block(|_builder|_based_table_iterator)))\.cc$'
 grep -vE "$unused|$hot" "$rocksdb/rocksdb_lib_sources.txt" | grep '\.cc$' >"$work/sources"
 grep -E "$hot" "$rocksdb/rocksdb_lib_sources.txt" | sed 's/.*/#include "&"/' >"$work/hot.cc"
@@ -53,14 +53,14 @@ grep -E "$hot" "$rocksdb/rocksdb_lib_sources.txt" | sed 's/.*/#include "&"/' >"$
   END { part = 1; for (i = 1; i <= n; i++) { sum += size[i]; printf "#include \"%s\"\n", name[i] > (work "/part" part ".cc")
         if (part < 4 && sum >= total * part / 4) part++ } }'
 echo "#include \"$rocksdb/build_version.cc\"" >>"$work/part4.cc"
-cp crc32c.cc "$work"
+cp crc32c.cc xxh3.cc "$work"
 
 # Under cargo, make shares its job slots, so that memory lasts for both.
 MAKEFLAGS=${CARGO_MAKEFLAGS:--j$(nproc)} make -s -C "$work" -f - CXX="$compiler" \
   CXXFLAGS="${flags[*]} -I$rocksdb/rocksdb/include -I$rocksdb/rocksdb -I$rocksdb -I$DEP_LZ4_INCLUDE" >&2 <<'MAKEFILE'
-librocksdb.a: hot.o part1.o part2.o part3.o part4.o crc32c.o
+librocksdb.a: hot.o part1.o part2.o part3.o part4.o crc32c.o xxh3.o
 	$(AR) crs $@ $^
-hot.o: override CXXFLAGS += -O2
+hot.o xxh3.o: override CXXFLAGS += -O2
 MAKEFILE
 # build.rs watches the archive, so that a cleared cache is noticed. Were it newer than the start of this run, cargo would run it again.
 touch -d 2000-01-01 "$work/librocksdb.a"
