@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use once_cell::race::OnceBox;
 use planted_bugs::planted;
-use xxhash_rust::xxh3::xxh3_128;
+use twox_hash::xxhash3_128::{RawHasher, SecretBuffer};
 
 pub use self::siblings::Siblings;
 use crate::Revision;
@@ -253,8 +253,12 @@ fn join(head: &[u8], tail: &[u8], revision: Revision) -> StoredValue {
 /// Digest of a live version. It covers the stored form, so that replicas agree whichever encryption keys they hold.
 fn digest(key: &[u8], numbers: [u64; 4], stored: [&[u8]; 2]) -> u128 {
     let (length, numbers) = ((key.len() as u64).to_le_bytes(), numbers.map(u64::to_le_bytes));
-    // For a value of some kilobytes, a copy costs less than a streaming hasher.
-    xxh3_128(&[&length, key, numbers.as_flattened(), stored[0], stored[1]].concat())
+    // Unlike xxhash-rust's, this XXH3 is quick to set up, and finds the processor's vector instructions at run time.
+    let mut hasher = RawHasher::new(SecretBuffer::default());
+    for part in [&length, key, numbers.as_flattened(), stored[0], stored[1]] {
+        hasher.write(part);
+    }
+    hasher.finish_128()
 }
 
 impl<B: Deref<Target = [u8]>> VersionRecord<B> {
@@ -294,6 +298,24 @@ pub(crate) mod tests {
     /// The JSON begins with its metadata.
     pub(crate) fn object(key: &str, json: &str, revision: Revision) -> Entry {
         entry(key, Payload::Object { json: json.to_owned().into(), splice_at: 13 }, revision)
+    }
+
+    #[test]
+    fn a_digest_is_the_xxh3_of_its_parts_wherever_they_are_cut() {
+        let bytes: Vec<u8> = (0..4200_u32).map(|n| (n * 7 + n / 256).to_le_bytes()[0]).collect();
+        for length in 0..bytes.len() {
+            let (key, value) = bytes[..length].split_at(length * 7919 % 301 % (length + 1));
+            let numbers = [1, 2, 3, 4];
+            let whole =
+                [&(key.len() as u64).to_le_bytes(), key, numbers.map(u64::to_le_bytes).as_flattened(), value].concat();
+            for cut in [0, value.len() / 3, value.len()] {
+                assert_eq!(
+                    digest(key, numbers, value.split_at(cut).into()),
+                    xxhash_rust::xxh3::xxh3_128(&whole),
+                    "{length} at {cut}"
+                );
+            }
+        }
     }
 
     #[test]
