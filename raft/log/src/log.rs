@@ -147,7 +147,8 @@ impl Log {
             Ok(Some(Bytes::copy_from_slice(codec::verify_checksum("a number of the log", 0, &stored)?)))
         };
         let purged = purge_mark(db)?;
-        let range = check_records(db, purged.as_ref().map_or(0, |(index, _)| *index))?;
+        // Damage is then found at the start, not when a peer or apply reads a record.
+        let range = check_records(db, purged.as_ref().map_or(0, |(index, _)| *index), |_, _| Ok(()))?;
         let recovered = RecoveredLog {
             vote: get(VOTE)?,
             committed: get(COMMITTED)?,

@@ -1,7 +1,8 @@
 //! The format of the log's database: its keys, and records with checksums and contiguous indexes.
 
-use rocksdb::{DB, Direction, IteratorMode};
+use rocksdb::DB;
 
+use crate::scan::uncached_reads;
 use crate::{Error, codec};
 
 /// First byte of the keys of log entries.
@@ -39,33 +40,23 @@ pub(crate) fn purged_up_to(db: &DB) -> Result<u64, Error> {
     Ok(purge_mark(db)?.map_or(0, |(index, _)| index))
 }
 
-/// Key and value of a record as stored.
-type StoredRecord = (Box<[u8]>, Box<[u8]>);
-
-/// Reads and checks the live records. It starts behind the purged ones, whose remains are not read.
-pub(crate) fn records_after(db: &DB, purged: u64) -> impl Iterator<Item = Result<StoredRecord, Error>> {
-    let mut next = None;
-    let stored = db.iterator(IteratorMode::From(&key(purged + 1), Direction::Forward));
-    let records = stored.take_while(|item| item.as_ref().map_or(true, |(found, _)| index_of(found).is_some()));
-    records.map(move |item| {
-        let (found, stored) = item?;
-        if let Some(index) = index_of(&found) {
-            check_record(index, &stored, next)?;
-            next = Some(index + 1);
-        }
-        Ok((found, stored))
-    })
-}
-
-/// Checks every record, so that damage is found at the start, not when a peer or apply reads it. Returns the first and last
-/// index.
-pub(crate) fn check_records(db: &DB, purged: u64) -> Result<Option<(u64, u64)>, Error> {
+/// Checks the live records, and visits each with its index, as it is stored. It starts behind the purged ones, whose remains are not
+/// read. Returns the first and last index.
+pub(crate) fn check_records(
+    db: &DB,
+    purged: u64,
+    mut visit: impl FnMut(u64, &[u8]) -> Result<(), Error>,
+) -> Result<Option<(u64, u64)>, Error> {
     let mut range: Option<(u64, u64)> = None;
-    for record in records_after(db, purged) {
-        if let Some(index) = index_of(&record?.0) {
-            range = Some((range.map_or(index, |(first, _)| first), index));
-        }
+    let mut rows = db.raw_iterator_opt(uncached_reads());
+    rows.seek(key(purged + 1));
+    while let Some((index, stored)) = rows.item().and_then(|(found, stored)| Some((index_of(found)?, stored))) {
+        check_record(index, stored, range.map(|(_, last)| last + 1))?;
+        visit(index, stored)?;
+        range = Some((range.map_or(index, |(first, _)| first), index));
+        rows.next();
     }
+    rows.status()?;
     Ok(range)
 }
 

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use rocksdb::{DB, Options, WriteBatch};
 
-use crate::log_format::{MARKS, purged_up_to, records_after};
+use crate::log_format::{MARKS, check_records, key, purged_up_to};
 use crate::{Error, data_folder, wal};
 
 /// A file that requests the repair at the next start.
@@ -72,18 +72,18 @@ fn copy(from: &Path, to: &Path, options: &Options) -> Result<(), Error> {
     let from = DB::open_for_read_only(options, from, false)?;
     let to = DB::open(options, to)?;
     let mut batch = WriteBatch::default();
-    for key in MARKS {
-        if let Some(value) = from.get(key)? {
-            batch.put(key, value);
+    for mark in MARKS {
+        if let Some(value) = from.get(mark)? {
+            batch.put(mark, value);
         }
     }
-    for record in records_after(&from, purged_up_to(&from)?) {
-        let (key, stored) = record?;
-        batch.put(key, stored);
+    check_records(&from, purged_up_to(&from)?, |index, stored| {
+        batch.put(key(index), stored);
         if batch.size_in_bytes() >= BATCH_BYTES {
             to.write(std::mem::take(&mut batch))?;
         }
-    }
+        Ok(())
+    })?;
     to.write(batch)?;
     Ok(to.flush_wal(true)?)
 }

@@ -32,7 +32,7 @@ const WRITE_BUFFER_BYTES: usize = 4 << 20;
 const BESIDE_VERSION_BYTES: usize = 512;
 
 /// Versions are read in long runs, and neighbours are alike: large blocks compress to a fraction, in less time.
-const VERSION_BLOCK_BYTES: usize = 16 << 10;
+const VERSION_BLOCK_BYTES: usize = 32 << 10;
 
 /// The buffer of a table that is written, which is what RocksDB begins with. Each doubling would copy it into fresh pages.
 const FILE_BUFFER_BYTES: u64 = 64 << 10;
