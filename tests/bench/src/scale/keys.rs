@@ -55,6 +55,8 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         starts.push(format!("{:.2}", restart(&cluster, idle).await?.as_secs_f64()));
     }
     println!("a member killed and started, without other load: {} s from its start until it serves", starts.join(", "));
+    // By now the allocator of the other two has given back what the filling has freed.
+    memory(&cluster, "memory of the members after that")?;
     WriteLatencies::print_head("");
     let mut writes = OpenLoop { connections: writers, per_second, request: put, done: Arc::default() };
     writes.during(rest(STEADY)).await?.1.print("nothing else");
