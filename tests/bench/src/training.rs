@@ -10,12 +10,13 @@ use crate::api::binding::pod_spec;
 use crate::api::load::{load, wait_for};
 use crate::{Cli, run};
 
-const BENCHMARKS: [&str; 6] = [
+const BENCHMARKS: [&str; 7] = [
     "api --alone --pods=5000 --gets=15000 --watchers=20 --watched=300 --deployed=1500 --agents=15 --definitions=20",
     "store --alone --seconds=0.3",
     "store --alone --seconds=0.3 --tls",
     "schedule --alone --nodes=500 --pods=1500",
     "scale --size=0.01 --cluster",
+    "scale --size=0.1 --only=keys",
     "history --writes=5000 --versions=400000",
 ];
 const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
