@@ -5,10 +5,10 @@
 //! about. The followers whose answers made that commit are a quorum with the leader, and get their entries at once. If one of
 //! them fails, the delay ends, and the follower that answers in its place is no longer held.
 //!
-//! A follower that has asked for anything of late waits for commits, and gets everything at once.
+//! A follower gets everything at once while it waits for the commit of a proposal of its own, and if it has read of late.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::stream::{self, Stream, StreamExt};
@@ -28,7 +28,7 @@ const CLOSE: Duration = Duration::from_millis(3);
 /// How long anything is held: watches on that follower are so much later.
 const DELAY_MAX: Duration = Duration::from_millis(10);
 
-/// A follower counts as waiting for so long after its last proposal or read.
+/// A follower counts as waiting for so long after its last read.
 const WAITING_FOR: Duration = Duration::from_millis(100);
 
 /// So many bytes are worth a message and a sync of their own.
@@ -36,18 +36,41 @@ const HELD_BYTES_MAX: usize = 256 << 10;
 
 type Message = AppendEntriesRequest<TypeConfig>;
 
-/// When each follower last forwarded a proposal or asked for a read index.
+/// What each follower has asked for.
 #[derive(Clone, Default)]
-pub(crate) struct FollowerRequests(Arc<Mutex<BTreeMap<u64, watch::Sender<Option<Instant>>>>>);
+pub(crate) struct FollowerRequests(Arc<Mutex<BTreeMap<u64, Requests>>>);
+
+#[derive(Default)]
+struct Requests {
+    last_read: watch::Sender<Option<Instant>>,
+    proposals: OpenProposal,
+}
+
+/// A forwarded proposal that has no result yet. Its clones are counted.
+#[derive(Clone, Default)]
+pub(crate) struct OpenProposal(Arc<()>);
+
+/// The requests of one follower, as they change.
+pub(crate) struct Subscription {
+    last_read: watch::Receiver<Option<Instant>>,
+    proposals: Weak<()>,
+}
 
 impl FollowerRequests {
-    /// A request of this follower has arrived.
-    pub(crate) fn record(&self, follower: u64) {
-        self.0.lock().entry(follower).or_default().send_replace(Some(Instant::now()));
+    /// This follower has asked for a read index.
+    pub(crate) fn record_read(&self, follower: u64) {
+        self.0.lock().entry(follower).or_default().last_read.send_replace(Some(Instant::now()));
     }
 
-    pub(crate) fn subscribe(&self, follower: u64) -> watch::Receiver<Option<Instant>> {
-        self.0.lock().entry(follower).or_default().subscribe()
+    /// This follower has forwarded a proposal. That sends nothing: what is held goes with the proposal's entry, and shares its sync.
+    pub(crate) fn open_proposal(&self, follower: u64) -> OpenProposal {
+        self.0.lock().entry(follower).or_default().proposals.clone()
+    }
+
+    pub(crate) fn subscribe(&self, follower: u64) -> Subscription {
+        let mut followers = self.0.lock();
+        let Requests { last_read, proposals } = followers.entry(follower).or_default();
+        Subscription { last_read: last_read.subscribe(), proposals: Arc::downgrade(&proposals.0) }
     }
 }
 
@@ -75,17 +98,18 @@ impl Progress {
 pub(crate) fn coalesce<S: Stream<Item = Message> + Unpin>(
     messages: S,
     progress: Progress,
-    last_request: watch::Receiver<Option<Instant>>,
+    requests: Subscription,
 ) -> impl Stream<Item = Message> {
     let delay = AppendDelay {
         progress,
-        last_request,
+        requests,
         held: None,
         held_since: None,
         uncommitted: VecDeque::new(),
         arrivals: [None; 2],
         committed: None,
         announced: None,
+        awaited: None,
         is_spare: false,
     };
     stream::unfold((messages.fuse(), delay), |(mut messages, mut delay)| async move {
@@ -94,7 +118,7 @@ pub(crate) fn coalesce<S: Stream<Item = Message> + Unpin>(
             let message = tokio::select! {
                 biased;
                 message = messages.next() => message,
-                _ = delay.last_request.changed(), if deadline.is_some() => None,
+                _ = delay.requests.last_read.changed(), if deadline.is_some() => None,
                 () = async { sleep_until(deadline.unwrap_or_else(Instant::now)).await }, if deadline.is_some() => None,
             };
             let due = match message {
@@ -111,7 +135,7 @@ pub(crate) fn coalesce<S: Stream<Item = Message> + Unpin>(
 
 struct AppendDelay {
     progress: Progress,
-    last_request: watch::Receiver<Option<Instant>>,
+    requests: Subscription,
     /// All that is not sent yet, as one message.
     held: Option<Message>,
     /// Since when anything is held.
@@ -123,6 +147,8 @@ struct AppendDelay {
     /// The latest commit, and the latest that the follower was sent.
     committed: Option<LogId>,
     announced: Option<LogId>,
+    /// The last entry that may have a proposal of the follower.
+    awaited: Option<LogId>,
     /// Whether the latest commit came about without this follower.
     is_spare: bool,
 }
@@ -150,7 +176,11 @@ impl AppendDelay {
         self.uncommitted.retain(|(_, end)| *end > self.committed);
         self.held_since.get_or_insert(now);
         let is_busy = matches!(self.arrivals, [Some(before), Some(last)] if last - before <= CLOSE);
-        let is_waiting = self.last_request.borrow_and_update().is_some_and(|at| now - at < WAITING_FOR);
+        if self.requests.proposals.strong_count() > 1 {
+            self.awaited = end_of(&message);
+        }
+        let has_read = self.requests.last_read.borrow_and_update().is_some_and(|at| now - at < WAITING_FOR);
+        let is_waiting = has_read || self.announced < self.awaited;
         let is_large = message.entries.iter().map(entry_size).sum::<usize>() >= HELD_BYTES_MAX;
         let is_due = !is_busy || is_waiting || is_large || Some(now) >= self.deadline();
         if !is_due && !self.is_spare && !message.entries.is_empty() {
@@ -202,7 +232,7 @@ mod tests {
     use crate::types::{Commands, Entry, Payload, Vote, log_id};
 
     /// What is sent, as `[entries]commit@ms`. The script has the next entry (`e`, or a large one `E`), the follower's answer to all so
-    /// far (`a`), their commit (`c`), an entry that is left out (`x`), and a request of the follower (`r`).
+    /// far (`a`), their commit (`c`), an entry that is left out (`x`), a read of the follower (`r`), its proposal (`p`), and the result of that (`P`).
     async fn sent(script: &'static str) -> String {
         let (sender, messages) = mpsc::unbounded_channel();
         let (requests, begun) = (FollowerRequests::default(), Instant::now());
@@ -216,13 +246,15 @@ mod tests {
             format!("{entries:?}{}@{}", message.leader_commit.map_or(0, |id| id.index), begun.elapsed().as_millis())
         };
         let play = async move {
-            let (mut last, mut leader_commit) = (0, id(0));
+            let (mut last, mut leader_commit, mut proposals) = (0, id(0), Vec::new());
             for (what, at_ms) in script.split(' ').filter_map(|step| step.split_once('@')) {
                 sleep_until(begun + Duration::from_millis(at_ms.parse().unwrap())).await;
                 let (prev_log_id, mut entries) = (id(last), Vec::new());
                 last += u64::from("eEx".contains(what));
                 match what {
-                    "r" => requests.record(2),
+                    "r" => requests.record_read(2),
+                    "p" => proposals.push(requests.open_proposal(2)),
+                    "P" => drop(proposals.pop()),
                     "a" => assert_eq!(progress.acknowledge(id(last)), id(last)),
                     "c" => leader_commit = id(last),
                     _ => {
@@ -257,6 +289,8 @@ mod tests {
             ("a gap", "e@0 c@0 e@1 x@1 e@2", "[1]0@0 []1@0 [2]1@2 [4]1@5"),
             ("a follower that asked", "r@0 e@1 c@1 e@2 c@3", "[1]0@1 []1@1 [2]1@2 []2@3"),
             ("one that asked long ago", "r@0 e@201 e@202 c@203", "[1]0@201 [2]0@202 []2@213"),
+            ("one that proposes", "e@0 c@0 e@1 c@1 p@2 e@2 c@3 P@3 e@4 c@4", "[1]0@0 []1@0 [2, 3]2@2 []3@3 [4]4@14"),
+            ("its result before the commit", "e@0 c@0 p@1 e@1 P@2 c@2 e@3 c@3", "[1]0@0 []1@0 [2]1@1 []2@2 [3]3@13"),
             ("one that asks meanwhile", "e@0 c@0 e@1 c@2 r@3", "[1]0@0 []1@0 [2]2@3"),
         ] {
             assert_eq!(sent(script).await, expected, "{what}");

@@ -302,8 +302,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         // Each stream belongs to one leader.
         let sent = Arc::new((UnansweredRequests::default(), OnceLock::new()));
         let sending = sent.clone();
-        let (progress, last_request) = (append_delay::Progress::default(), peers.follower_requests.subscribe(peer));
-        let input = Box::pin(append_delay::coalesce(input, progress.clone(), last_request));
+        let (progress, subscription) = (append_delay::Progress::default(), peers.follower_requests.subscribe(peer));
+        let input = Box::pin(append_delay::coalesce(input, progress.clone(), subscription));
         let mut has_had_entries = false;
         let requests = self.peers.pause.gate(input).map(move |request| {
             let leader = *sending.1.get_or_init(|| request.vote.leader_id);

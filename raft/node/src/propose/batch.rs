@@ -15,6 +15,7 @@ use crate::config::Limits;
 use crate::feature_level::{Feature, FeatureLevels};
 use crate::log::payload;
 use crate::metrics::{Metrics, increment};
+use crate::peer::append_delay::OpenProposal;
 use crate::propose::pacing::{BatchPacing, PacingPolicy};
 use crate::raft::Raft;
 use crate::state::pending_proposals::PendingProposals;
@@ -54,20 +55,30 @@ pub(crate) struct ResultSender {
     pub(crate) ticket: u64,
     /// Gets the ticket with the result.
     pub(crate) results: mpsc::UnboundedSender<(u64, LogResult)>,
-    /// Where this member's own proposals are pending; `None` for forwarded ones.
-    pub(crate) pending: Option<Arc<PendingProposals>>,
+    pub(crate) origin: Origin,
+}
+
+/// Who has made a proposal.
+pub(crate) enum Origin {
+    /// This member, where it is pending.
+    Own(Arc<PendingProposals>),
+    /// A follower, which gets entries and commits at once until the result is sent.
+    Follower { _open: OpenProposal },
 }
 
 impl ResultSender {
     /// Begins an attempt; false when nobody waits for the proposal any longer.
     fn begin_attempt(&self) -> bool {
-        self.pending.as_ref().is_none_or(|pending| pending.begin_attempt(self.ticket))
+        match &self.origin {
+            Origin::Own(pending) => pending.begin_attempt(self.ticket),
+            Origin::Follower { .. } => true,
+        }
     }
 
     /// Ends an attempt that was begun, with its result.
     fn end_attempt(self, result: LogResult) {
         if result == LogResult::NotLogged
-            && let Some(pending) = &self.pending
+            && let Origin::Own(pending) = &self.origin
         {
             pending.cancel_attempt(self.ticket);
         }

@@ -12,7 +12,7 @@ use crate::burst::{self, BurstSender};
 use crate::leader::LeaderView;
 use crate::metrics::{Metrics, increment};
 use crate::peer::connections::Peers;
-use crate::propose::batch::{LogResult, QueuedProposal, ResultSender};
+use crate::propose::batch::{LogResult, Origin, QueuedProposal, ResultSender};
 use crate::propose::forwarder::Forwarder;
 use crate::state::pending_proposals::PendingProposals;
 
@@ -129,8 +129,8 @@ impl Router {
         let Some((encoded, trace)) = self.pending.encoded(first) else { return };
         match route {
             Route::Local => {
-                let (results, pending) = (self.result_sender.clone(), Some(self.pending.clone()));
-                let result = ResultSender { ticket: first, results, pending };
+                let (results, origin) = (self.result_sender.clone(), Origin::Own(self.pending.clone()));
+                let result = ResultSender { ticket: first, results, origin };
                 // An error: this member stops.
                 let _ = self.batch.send(QueuedProposal { encoded, result, trace });
             }

@@ -23,7 +23,7 @@ use crate::peer::headers::MessageHeaders;
 use crate::peer::identity::PeerIdentity;
 use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::peer::stored_logs::{check_rollback, stored_entries};
-use crate::propose::batch::{LogResult, QueuedProposal, ResultSender};
+use crate::propose::batch::{LogResult, Origin, QueuedProposal, ResultSender};
 use crate::propose::manager_window::ManagerWindow;
 use crate::raft::{Raft, read_state};
 use crate::read::pair::Standings;
@@ -157,16 +157,16 @@ impl PeerHandlers {
                     Ok(None) => return,
                     Err(status) => break status,
                 };
-                match headers.check(message.header.as_ref()) {
-                    Ok(from) => {
-                        *sender.lock() = from;
-                        follower_requests.record(from);
-                        manager_window.record_client();
-                    }
+                let from = match headers.check(message.header.as_ref()) {
+                    Ok(from) => from,
                     Err(status) => break status,
-                }
+                };
+                *sender.lock() = from;
+                manager_window.record_client();
+                let open = follower_requests.open_proposal(from);
                 for proposal in message.proposals {
-                    let result = ResultSender { ticket: proposal.ticket, results: results.clone(), pending: None };
+                    let origin = Origin::Follower { _open: open.clone() };
+                    let result = ResultSender { ticket: proposal.ticket, results: results.clone(), origin };
                     let trace = raft_trace::SpanContext::from_bytes(&proposal.trace);
                     // An error: this member stops, and the stream ends with it.
                     let _ = batch.send(QueuedProposal { encoded: proposal.commands, result, trace });

@@ -29,7 +29,7 @@ impl ReadIndexHandler {
         if let Some(leader) = leader.filter(|leader| leader.node_id == from) {
             return Ok(pb::ReadIndexResponse { follows: standing.follows(leader), ..refusal });
         }
-        self.follower_requests.record(from);
+        self.follower_requests.record_read(from);
         let index = match leader.and_then(|leader| standing.index_for(from, leader)) {
             Some(index) => Some(index),
             None => {
