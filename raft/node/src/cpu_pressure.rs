@@ -1,5 +1,6 @@
 //! CPU pressure: whether the kernel makes a thread wait for a processor, and whether one is idle just now.
 
+use std::cell::RefCell;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::thread::available_parallelism;
@@ -40,8 +41,15 @@ impl Times {
     }
 }
 
-/// The pressure on the thread that made it. Where the kernel does not say, it is never high.
-pub(crate) struct CpuPressure {
+/// Whether the pressure on this thread was high in the last interval. Where the kernel does not say, it never is.
+pub(crate) fn is_high() -> bool {
+    thread_local!(static OWN: RefCell<CpuPressure> = RefCell::new(CpuPressure::of_this_thread()));
+    // What simulated members do must not depend on this machine.
+    is_simulated() || OWN.with_borrow_mut(CpuPressure::is_high)
+}
+
+/// The pressure on the thread that made it.
+struct CpuPressure {
     /// `/proc/thread-self/schedstat` of that thread, opened once.
     schedstat: Option<File>,
     last: Instant,
@@ -50,13 +58,12 @@ pub(crate) struct CpuPressure {
 }
 
 impl CpuPressure {
-    pub(crate) fn of_this_thread() -> Self {
-        Self::of(if is_simulated() { None } else { File::open("/proc/thread-self/schedstat").ok() })
+    fn of_this_thread() -> Self {
+        Self::of(File::open("/proc/thread-self/schedstat").ok())
     }
 
     fn of(schedstat: Option<File>) -> Self {
-        // What simulated members do must not depend on this machine, so for them it is always high.
-        Self { schedstat, last: Instant::now(), times: Times::default(), is_high: is_simulated() }
+        Self { schedstat, last: Instant::now(), times: Times::default(), is_high: false }
     }
 
     fn read(&self) -> Option<Times> {
@@ -65,8 +72,7 @@ impl CpuPressure {
         Times::parse(&text[..length])
     }
 
-    /// Whether the pressure was high in the last interval.
-    pub(crate) fn is_high(&mut self) -> bool {
+    fn is_high(&mut self) -> bool {
         if self.last.elapsed() >= INTERVAL
             && let Some(now) = self.read()
         {

@@ -2,7 +2,7 @@
 //!
 //! [`Node`] implements [`raft_state::store::Store`] for the layers above. The Raft core, the peer port and their timers
 //! run on a runtime of their own, so that no load on the API delays a heartbeat. One thread writes the log, and another
-//! applies it.
+//! applies it; while writes come one by one, Raft's thread does both (`threads`).
 //!
 //! Where things are:
 //! - `start` opens the data folder and starts every task; `node` is what the layers above see;

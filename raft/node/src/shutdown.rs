@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use tokio::runtime::Runtime;
-
 use crate::peer::connections::Peers;
 use crate::state::reader::StateReader;
+use crate::threads::raft_thread::RaftThread;
 
 /// The threads of a running member.
 pub(crate) struct MemberThreads {
-    pub(crate) runtime: Runtime,
+    pub(crate) raft: RaftThread,
     pub(crate) resources: HeldResources,
 }
 
@@ -30,7 +29,7 @@ impl MemberThreads {
     /// thread of an async runtime.
     pub(crate) fn stop(self, timeout: Duration) {
         let HeldResources { reader, applier, peers, lock } = self.resources;
-        self.runtime.shutdown_timeout(timeout);
+        self.raft.stop(timeout);
         peers.close();
         reader.close();
         if applier.is_some_and(|applier| applier.join().is_err()) {
@@ -43,6 +42,5 @@ impl MemberThreads {
     pub(crate) fn abandon(self) {
         self.resources.peers.close();
         self.resources.reader.close();
-        self.runtime.shutdown_background();
     }
 }

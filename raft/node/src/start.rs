@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use raft_log::Identity;
 use raft_state::store::{Store, StoreStatus};
 use tokio::net::TcpListener;
-use tokio::runtime::{self, Handle, Runtime};
+use tokio::runtime::{self, Handle};
 use tokio::sync::{mpsc, watch};
 
 use crate::certificates::revocations::Revocations;
@@ -51,7 +51,8 @@ use crate::state::pending_proposals::PendingProposals;
 use crate::state::reader::StateReader;
 use crate::state::removed_ids::RemovedIds;
 use crate::status::StatusPublisher;
-use crate::{damage, election, leases, peer, propose, read, threads};
+use crate::threads::raft_thread::RaftThread;
+use crate::{damage, election, leases, peer, propose, read};
 
 /// Why a member does not start.
 #[derive(Debug, thiserror::Error)]
@@ -131,23 +132,11 @@ impl Node {
         if hooks.environment.is_some() {
             return assemble(config, hooks, callers).await.map(|(node, _)| node);
         }
-        let mut starting = StartingRuntime(Some(threads::runtime(&config.name)?));
-        let work = starting.0.as_ref().map(|runtime| runtime.spawn(assemble(config, hooks, callers)));
-        let assembled = work.expect("a runtime was made").await;
+        let raft = RaftThread::start(&config.name)?;
+        let assembled = raft.handle().spawn(assemble(config, hooks, callers)).await;
         let (node, resources) = assembled.map_err(|e| StartError::Raft(e.to_string())).flatten()?;
-        *node.threads.lock() = starting.0.take().map(|runtime| MemberThreads { runtime, resources });
+        *node.threads.lock() = Some(MemberThreads { raft, resources });
         Ok(node)
-    }
-}
-
-/// The runtime of a member that is starting. It is shut down when the start fails, or when its caller gives up.
-struct StartingRuntime(Option<Runtime>);
-
-impl Drop for StartingRuntime {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.0.take() {
-            runtime.shutdown_background();
-        }
     }
 }
 

@@ -10,7 +10,7 @@ use raft_log::codec;
 use tokio::sync::{oneshot, watch};
 
 use crate::environment::log_writer::{Done, LogWriter};
-use crate::log::entry::{StoredId, decode_entry, encode_entry, loaded_id, stored_id};
+use crate::log::entry::{StoredId, decode_entry, encode_entry, loaded_id, proposal_bytes, stored_id};
 use crate::log::writer_thread::WriterThread;
 use crate::types::{Entry, LeaderId, LogId, Vote};
 
@@ -87,7 +87,8 @@ impl LogDisk {
 
     /// Appends entries. `done` is called when they are durable, or with an error when they never will be.
     pub(crate) fn append(&self, entries: Vec<Entry>, done: impl FnOnce(io::Result<()>) + Send + 'static) {
-        self.writer.append(Box::new(move || entries.iter().map(encode_entry).collect()), Box::new(done));
+        let bytes = proposal_bytes(&entries);
+        self.writer.append(Box::new(move || entries.iter().map(encode_entry).collect()), bytes, Box::new(done));
     }
 
     pub(crate) async fn save_vote(&self, vote: Vote) -> io::Result<()> {
@@ -170,7 +171,7 @@ mod tests {
             let (writer, _) = WriterThread::open(&folder, || ()).expect("a log");
             let entries = (0..=2).map(|index| Entry { log_id: log_id(4, 1, index), payload: Payload::Blank });
             let records = entries.map(|entry| encode_entry(&entry)).collect();
-            writer.append(Box::new(move || records), Box::new(|written| written.expect("a disk")));
+            writer.append(Box::new(move || records), 0, Box::new(|written| written.expect("a disk")));
             writer.save_committed(codec::encode::<StoredId>(&said));
             drop(writer);
             let committed = LogDisk::open(&folder, || ()).expect("a log").committed();

@@ -1,18 +1,19 @@
-//! The thread that writes this member's log.
+//! The [worker](crate::threads::worker) that writes this member's log.
 //!
 //! So the Raft core never waits for the database to make room, and a vote never overtakes an append. Writes that arrive
 //! during a sync share the next one.
 
+use std::io;
 use std::path::Path;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::{io, iter};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raft_log::RecoveredLog;
 
 use crate::environment::log_writer::{Done, LogWriter, Records};
+use crate::threads::worker::Worker;
 
 type Job = Box<dyn FnOnce(&raft_log::Log) + Send>;
 
@@ -23,7 +24,7 @@ const WRITES_PER_SYNC: usize = 64;
 pub(crate) struct WriterThread {
     log: Arc<raft_log::Log>,
     /// `None` only while it is dropped.
-    jobs: Option<mpsc::Sender<Job>>,
+    jobs: Option<Worker<Job>>,
     writer: Option<JoinHandle<()>>,
     /// The committed index that the next append saves.
     committed: Mutex<Option<Vec<u8>>>,
@@ -34,24 +35,28 @@ impl WriterThread {
     pub(crate) fn open(folder: &Path, before_write: impl Fn() + Send + 'static) -> io::Result<(Self, RecoveredLog)> {
         let (log, recovered) = raft_log::Log::open(folder)?;
         let log = Arc::new(log);
-        let (jobs, queue) = mpsc::channel::<Job>();
         let writes = log.clone();
-        let writer = std::thread::Builder::new().name("log-writer".to_owned()).spawn(move || {
-            while let Ok(first) = queue.recv() {
-                for job in iter::once(first).chain(queue.try_iter()).take(WRITES_PER_SYNC) {
+        let (jobs, writer) = Worker::start("log-writer", move |jobs: Vec<Job>| {
+            let mut jobs = jobs.into_iter();
+            while jobs.len() > 0 {
+                for job in jobs.by_ref().take(WRITES_PER_SYNC) {
                     before_write();
                     job(&writes);
                 }
                 writes.sync();
             }
         })?;
-        Ok((Self { log, jobs: Some(jobs), writer: Some(writer), committed: Mutex::default() }, recovered))
+        Ok((Self { log, jobs: Some(jobs), writer, committed: Mutex::default() }, recovered))
     }
 
+    /// Queues a write other than an append. These are rare, and left to the thread.
     fn submit(&self, job: impl FnOnce(&raft_log::Log) + Send + 'static) {
+        self.submit_sized(usize::MAX, job);
+    }
+
+    fn submit_sized(&self, bytes: usize, job: impl FnOnce(&raft_log::Log) + Send + 'static) {
         if let Some(jobs) = &self.jobs {
-            // The thread lives as long as this does.
-            let _ = jobs.send(Box::new(job));
+            jobs.submit(Box::new(job), bytes);
         }
     }
 }
@@ -69,10 +74,10 @@ impl LogWriter for WriterThread {
         self.log.scan(from, bytes_max)
     }
 
-    fn append(&self, records: Records, done: Done) {
+    fn append(&self, records: Records, bytes: usize, done: Done) {
         let done = Box::new(|written: Result<(), raft_log::Error>| done(written.map_err(io::Error::from)));
         let committed = self.committed.lock().take();
-        self.submit(move |log| log.append(&records(), committed.as_deref(), done));
+        self.submit_sized(bytes, move |log| log.append(&records(), committed.as_deref(), done));
     }
 
     fn save_vote(&self, vote: Vec<u8>, done: Done) {
@@ -111,6 +116,7 @@ impl Drop for WriterThread {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::sync::mpsc;
 
     use super::*;
 
@@ -145,7 +151,7 @@ mod tests {
         let (log, _) = WriterThread::open(folder.path(), before_write).expect("a log");
         let append = |index| {
             let (told, done) = mpsc::channel();
-            log.append(record(index), Box::new(move |written| told.send(written.is_ok()).expect("a test")));
+            log.append(record(index), 0, Box::new(move |written| told.send(written.is_ok()).expect("a test")));
             done
         };
         let first = append(1);

@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::burst::{self, BurstSender};
-use crate::cpu_pressure::CpuPressure;
+use crate::cpu_pressure;
 use crate::leader::LeaderView;
 use crate::metrics::Metrics;
 use crate::peer::acks::SendTime;
@@ -135,7 +135,7 @@ impl ReadIndexConfirmer {
     pub(crate) async fn run(mut self, mut queue: mpsc::UnboundedReceiver<Vec<PendingRead>>) {
         let mut reads: Vec<PendingRead> = Vec::new();
         let mut requests = self.requests(Lane::Control);
-        let (mut pacing, mut pressure) = (BatchPacing::new(PACING), CpuPressure::of_this_thread());
+        let mut pacing = BatchPacing::new(PACING);
         loop {
             if reads.is_empty() {
                 match queue.recv().await {
@@ -143,7 +143,7 @@ impl ReadIndexConfirmer {
                     None => return,
                 }
             }
-            while let Some(burst) = pacing.next(&mut queue, reads.len(), || pressure.is_high()).await {
+            while let Some(burst) = pacing.next(&mut queue, reads.len(), cpu_pressure::is_high).await {
                 reads.extend(burst);
             }
             reads.retain(|read| !read.index.is_closed());

@@ -1,5 +1,5 @@
-//! openraft's state machine. A thread of its own applies the log, so that neither a large entry nor a busy database
-//! delays the Raft core.
+//! openraft's state machine. A [worker](crate::threads::worker) applies the log, so that neither a large entry nor a busy
+//! database delays the Raft core.
 
 use std::collections::VecDeque;
 use std::io;
@@ -15,16 +15,17 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use raft_log::{StateStore, codec};
 use raft_state::{Command, CommandId, Event, Keyring, Revision, SequencedCommand, State, WatchCache};
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::certificates::revocations::Revocations;
-use crate::cpu_pressure::CpuPressure;
-use crate::environment::simulation::{is_simulated, simulated_delay, spawn_thread};
+use crate::cpu_pressure;
+use crate::environment::simulation::spawn_thread;
 use crate::environment::state_storage::StateStorage;
 use crate::environment::{AppliedEntry, Environment};
 use crate::fence::Fence;
 use crate::log::disk::LogDisk;
+use crate::log::entry::proposal_bytes;
 use crate::log::payload;
 use crate::metrics::{Metrics, increment};
 use crate::state::applied::{AppliedState, decode_applied, encode_applied, membership_hash};
@@ -34,6 +35,7 @@ use crate::state::history_pruner::HistoryPruner;
 use crate::state::pending_proposals::PendingProposals;
 use crate::state::reader::{ExpiredHistory, StateReader};
 use crate::state::removed_ids::RemovedIds;
+use crate::threads::worker::Worker;
 use crate::types::{Entry, LogId, MemberAddress, Payload, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// Raft's thread looks for the end of an apply at the next commit, or after so long. Callers get their outcomes from the thread that
@@ -44,17 +46,19 @@ const LOOK_AFTER: Duration = Duration::from_millis(2);
 /// each time. For so long openraft's applied index is ahead of the state, but never at the commit index or at a change of members.
 const JOBS_AHEAD: usize = 8;
 
-/// Gets the result of a job.
-type Done = oneshot::Sender<io::Result<()>>;
+struct Job {
+    task: Task,
+    done: oneshot::Sender<io::Result<()>>,
+}
 
-enum Job {
-    Apply(Vec<Entry>, Done),
-    Install(Checkpoint, Done),
+enum Task {
+    Apply(Vec<Entry>),
+    Install(Checkpoint),
 }
 
 /// openraft's handle of the thread that applies.
 pub(crate) struct StateMachine {
-    jobs: mpsc::UnboundedSender<Job>,
+    jobs: Worker<Job>,
     checkpoints: Arc<Checkpoints>,
     /// The position after the last job.
     position: watch::Receiver<SnapshotMeta>,
@@ -119,7 +123,6 @@ pub(crate) fn open(
     let (reader, watch_cache) = StateReader::new(snapshot, storage.clone(), keyring);
     let (position_sender, position_receiver) = watch::channel(position.clone());
     let (applied_sender, applied) = watch::channel(AppliedState::default());
-    let (jobs, queue) = mpsc::unbounded_channel();
     let applier = Applier {
         state,
         storage: storage.clone(),
@@ -145,12 +148,8 @@ pub(crate) fn open(
     applier.publish_position();
     applier.reset_hash_history();
     applier.report_state();
-    let thread = if is_simulated() {
-        tokio::spawn(applier.run_simulated(queue));
-        None
-    } else {
-        Some(std::thread::Builder::new().name("apply".to_owned()).spawn(move || applier.run(queue))?)
-    };
+    let mut applier = Some(applier);
+    let (jobs, thread) = Worker::start("apply", move |jobs| drop(applier.take_if(|applier| !applier.run_jobs(jobs))))?;
     let machine = StateMachine {
         jobs,
         checkpoints,
@@ -187,37 +186,22 @@ struct Applier {
 }
 
 impl Applier {
-    fn run(mut self, mut jobs: mpsc::UnboundedReceiver<Job>) {
-        let mut pressure = CpuPressure::of_this_thread();
-        while jobs.blocking_recv().is_some_and(|job| self.run_job(job, &mut jobs, &mut pressure)) {}
-    }
-
-    /// The same as a task, in a simulation.
-    async fn run_simulated(mut self, mut jobs: mpsc::UnboundedReceiver<Job>) {
-        let mut pressure = CpuPressure::of_this_thread();
-        while let Some(job) = jobs.recv().await {
-            simulated_delay().await;
-            if !self.run_job(job, &mut jobs, &mut pressure) {
-                return;
-            }
-        }
-    }
-
-    /// False after an error: the jobs that are queued behind it must not run.
+    /// False after an error: later jobs must not run.
     ///
     /// Applies that are queued run as one. Each would publish a snapshot and wake the callers, so a thread that is behind would stay behind.
-    fn run_job(&mut self, job: Job, queued: &mut mpsc::UnboundedReceiver<Job>, pressure: &mut CpuPressure) -> bool {
-        let (mut result, callers) = match job {
-            Job::Apply(mut run, done) => {
-                let mut callers = vec![done];
-                while let Ok(job) = queued.try_recv() {
-                    let Job::Apply(more, done) = job else { unreachable!("an install waits for all applies") };
-                    run.extend(more);
-                    callers.push(done);
-                }
-                (self.apply(run), callers)
+    fn run_jobs(&mut self, jobs: Vec<Job>) -> bool {
+        let (mut run, mut checkpoint, mut callers) = (Vec::new(), None, Vec::new());
+        for Job { task, done } in jobs {
+            match task {
+                Task::Apply(entries) => run.extend(entries),
+                Task::Install(received) => checkpoint = Some(received),
             }
-            Job::Install(checkpoint, done) => (self.install(checkpoint), vec![done]),
+            callers.push(done);
+        }
+        let mut result = match checkpoint {
+            None => self.apply(run),
+            Some(checkpoint) if callers.len() == 1 => self.install(checkpoint),
+            Some(_) => unreachable!("an install waits for all applies, and they for it"),
         };
         let is_ok = result.is_ok();
         // After an error, the others learn that the thread is gone.
@@ -225,7 +209,7 @@ impl Applier {
             // An error: the caller has stopped. The state is applied all the same.
             drop(done.send(std::mem::replace(&mut result, Ok(()))));
         }
-        self.metrics.is_cpu_pressure_high.store(pressure.is_high(), Ordering::Relaxed);
+        self.metrics.is_cpu_pressure_high.store(cpu_pressure::is_high(), Ordering::Relaxed);
         is_ok
     }
 
@@ -455,12 +439,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let last = run.last().map(|entry| entry.log_id.index);
         let (done, applied) = oneshot::channel();
         let has_only_commands = run.iter().all(|entry| matches!(entry.payload, Payload::Normal(_)));
-        let is_queued = self.jobs.send(Job::Apply(run, done)).is_ok();
+        let bytes = proposal_bytes(&run);
+        self.jobs.submit(Job { task: Task::Apply(run), done }, bytes);
         self.unfinished.push_back(applied);
         // No commit is known while a start applies the log again.
         let next_commit = self.committed.wait_for(|committed| committed.is_none() || *committed > last);
         drop(tokio::time::timeout(LOOK_AFTER, next_commit).await);
-        let may_go_on = is_queued && has_only_commands && *self.committed.borrow() > last;
+        let may_go_on = has_only_commands && *self.committed.borrow() > last;
         self.wait_for_applies(if may_go_on { JOBS_AHEAD } else { 0 }).await?;
         responders.into_iter().for_each(|responder| responder.send(()));
         Ok(())
@@ -477,7 +462,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn install_snapshot(&mut self, _meta: &SnapshotMeta, snapshot: Checkpoint) -> Result<(), io::Error> {
         self.wait_for_applies(0).await?;
         let (done, installed) = oneshot::channel();
-        self.jobs.send(Job::Install(snapshot, done)).map_err(|_| thread_is_gone())?;
+        self.jobs.submit(Job { task: Task::Install(snapshot), done }, usize::MAX);
         installed.await.map_err(|_| thread_is_gone())?
     }
 
