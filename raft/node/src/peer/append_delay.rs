@@ -5,9 +5,11 @@
 //! about. The followers whose answers made that commit are a quorum with the leader, and get their entries at once. If one of
 //! them fails, the delay ends, and the follower that answers in its place is no longer held.
 //!
-//! A follower gets everything at once while it waits for the commit of a proposal of its own, and if it has read of late.
+//! A follower gets everything at once while it waits for the commit of a proposal of its own, and if it has read of late. If it is a
+//! quorum with the leader, an entry with its proposal alone is held for all others.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -38,7 +40,10 @@ type Message = AppendEntriesRequest<TypeConfig>;
 
 /// What each follower has asked for.
 #[derive(Clone, Default)]
-pub(crate) struct FollowerRequests(Arc<Mutex<BTreeMap<u64, Requests>>>);
+pub(crate) struct FollowerRequests {
+    followers: Arc<Mutex<BTreeMap<u64, Requests>>>,
+    is_left_to_proposer: Arc<AtomicBool>,
+}
 
 #[derive(Default)]
 struct Requests {
@@ -54,23 +59,34 @@ pub(crate) struct OpenProposal(Arc<()>);
 pub(crate) struct Subscription {
     last_read: watch::Receiver<Option<Instant>>,
     proposals: Weak<()>,
+    is_left_to_proposer: Arc<AtomicBool>,
 }
 
 impl FollowerRequests {
     /// This follower has asked for a read index.
     pub(crate) fn record_read(&self, follower: u64) {
-        self.0.lock().entry(follower).or_default().last_read.send_replace(Some(Instant::now()));
+        self.followers.lock().entry(follower).or_default().last_read.send_replace(Some(Instant::now()));
     }
 
     /// This follower has forwarded a proposal. That sends nothing: what is held goes with the proposal's entry, and shares its sync.
     pub(crate) fn open_proposal(&self, follower: u64) -> OpenProposal {
-        self.0.lock().entry(follower).or_default().proposals.clone()
+        self.followers.lock().entry(follower).or_default().proposals.clone()
+    }
+
+    /// Tells whether the follower that waits for the next entry is enough for its commit. A stream that takes this for another entry
+    /// costs a message, or a delay of [`CLOSE`].
+    pub(crate) fn announce_entry(&self, is_left_to_proposer: bool) {
+        self.is_left_to_proposer.store(is_left_to_proposer, Ordering::Relaxed);
     }
 
     pub(crate) fn subscribe(&self, follower: u64) -> Subscription {
-        let mut followers = self.0.lock();
+        let mut followers = self.followers.lock();
         let Requests { last_read, proposals } = followers.entry(follower).or_default();
-        Subscription { last_read: last_read.subscribe(), proposals: Arc::downgrade(&proposals.0) }
+        Subscription {
+            last_read: last_read.subscribe(),
+            proposals: Arc::downgrade(&proposals.0),
+            is_left_to_proposer: self.is_left_to_proposer.clone(),
+        }
     }
 }
 
@@ -110,6 +126,7 @@ pub(crate) fn coalesce<S: Stream<Item = Message> + Unpin>(
         committed: None,
         announced: None,
         awaited: None,
+        left_to_proposer: None,
         is_spare: false,
     };
     stream::unfold((messages.fuse(), delay), |(mut messages, mut delay)| async move {
@@ -149,7 +166,9 @@ struct AppendDelay {
     announced: Option<LogId>,
     /// The last entry that may have a proposal of the follower.
     awaited: Option<LogId>,
-    /// Whether the latest commit came about without this follower.
+    /// The last entry that only its proposer needs to answer.
+    left_to_proposer: Option<LogId>,
+    /// Whether the latest commit came about without this follower. One that was left to its proposer says nothing of who is quicker.
     is_spare: bool,
 }
 
@@ -160,7 +179,9 @@ impl AppendDelay {
         let new_end = message.entries.last().map(|entry| entry.log_id);
         if message.leader_commit > self.committed {
             self.committed = message.leader_commit;
-            self.is_spare = self.progress.0.lock().acknowledged.is_some_and(|end| Some(end) < self.committed);
+            if self.committed != self.left_to_proposer {
+                self.is_spare = self.progress.0.lock().acknowledged.is_some_and(|end| Some(end) < self.committed);
+            }
         }
         match self.held.take_if(|held| held.vote == message.vote && end_of(held) == message.prev_log_id) {
             Some(mut held) => {
@@ -172,6 +193,9 @@ impl AppendDelay {
         if new_end.is_some() {
             self.arrivals = [self.arrivals[1], Some(now)];
             self.uncommitted.push_back((now, new_end));
+            if self.requests.is_left_to_proposer.load(Ordering::Relaxed) {
+                self.left_to_proposer = new_end;
+            }
         }
         self.uncommitted.retain(|(_, end)| *end > self.committed);
         self.held_since.get_or_insert(now);
@@ -183,7 +207,8 @@ impl AppendDelay {
         let is_waiting = has_read || self.announced < self.awaited;
         let is_large = message.entries.iter().map(entry_size).sum::<usize>() >= HELD_BYTES_MAX;
         let is_due = !is_busy || is_waiting || is_large || Some(now) >= self.deadline();
-        if !is_due && !self.is_spare && !message.entries.is_empty() {
+        let is_needed = !self.is_spare && end_of(&message) != self.left_to_proposer;
+        if !is_due && is_needed && !message.entries.is_empty() {
             let prev_log_id = message.prev_log_id;
             message.prev_log_id = end_of(&message);
             let entries = std::mem::take(&mut message.entries);
@@ -233,6 +258,7 @@ mod tests {
 
     /// What is sent, as `[entries]commit@ms`. The script has the next entry (`e`, or a large one `E`), the follower's answer to all so
     /// far (`a`), their commit (`c`), an entry that is left out (`x`), a read of the follower (`r`), its proposal (`p`), and the result of that (`P`).
+    /// An entry that is left to another follower is `o`.
     async fn sent(script: &'static str) -> String {
         let (sender, messages) = mpsc::unbounded_channel();
         let (requests, begun) = (FollowerRequests::default(), Instant::now());
@@ -250,7 +276,8 @@ mod tests {
             for (what, at_ms) in script.split(' ').filter_map(|step| step.split_once('@')) {
                 sleep_until(begun + Duration::from_millis(at_ms.parse().unwrap())).await;
                 let (prev_log_id, mut entries) = (id(last), Vec::new());
-                last += u64::from("eEx".contains(what));
+                last += u64::from("eEox".contains(what));
+                requests.announce_entry(what == "o");
                 match what {
                     "r" => requests.record_read(2),
                     "p" => proposals.push(requests.open_proposal(2)),
@@ -262,7 +289,7 @@ mod tests {
                         entries.push(Entry { log_id: log_id(1, 1, last), payload: Payload::Normal(commands) });
                     }
                 }
-                if "eEc".contains(what) {
+                if "eEoc".contains(what) {
                     sender
                         .send(Message { vote: Vote::new_committed(1, 1), prev_log_id, entries, leader_commit })
                         .unwrap();
@@ -285,6 +312,8 @@ mod tests {
                 "e@0 c@0 e@1 a@5 c@5 e@6 a@6 c@6 e@7",
                 "[1]0@0 []1@0 [2]1@4 [3]2@6 []3@6 [4]3@7",
             ),
+            ("an entry of another follower", "e@0 a@0 c@0 o@1 c@1 e@2", "[1]0@0 []1@0 [2, 3]1@2 []2@11"),
+            ("that one fails", "e@0 a@0 c@0 o@1", "[1]0@0 []1@0 [2]1@4"),
             ("many bytes", "e@0 c@0 e@1 E@2", "[1]0@0 []1@0 [2, 3]1@2"),
             ("a gap", "e@0 c@0 e@1 x@1 e@2", "[1]0@0 []1@0 [2]1@2 [4]1@5"),
             ("a follower that asked", "r@0 e@1 c@1 e@2 c@3", "[1]0@1 []1@1 [2]1@2 []2@3"),

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use raft_trace::Span;
@@ -15,9 +16,10 @@ use crate::config::Limits;
 use crate::feature_level::{Feature, FeatureLevels};
 use crate::log::payload;
 use crate::metrics::{Metrics, increment};
-use crate::peer::append_delay::OpenProposal;
+use crate::peer::append_delay::{FollowerRequests, OpenProposal};
 use crate::propose::pacing::{BatchPacing, PacingPolicy};
 use crate::raft::Raft;
+use crate::read::pair::partners;
 use crate::state::pending_proposals::PendingProposals;
 use crate::types::Commands;
 
@@ -63,7 +65,7 @@ pub(crate) enum Origin {
     /// This member, where it is pending.
     Own(Arc<PendingProposals>),
     /// A follower, which gets entries and commits at once until the result is sent.
-    Follower { _open: OpenProposal },
+    Follower { id: u64, _open: OpenProposal },
 }
 
 impl ResultSender {
@@ -99,6 +101,7 @@ pub(crate) async fn run(
     limits: Limits,
     metrics: Arc<Metrics>,
     levels: Arc<FeatureLevels>,
+    follower_requests: FollowerRequests,
 ) {
     let slots = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT));
     let mut pacing = BatchPacing::new(PACING);
@@ -132,6 +135,7 @@ pub(crate) async fn run(
         let mut results: Vec<ResultSender> = batch.into_iter().map(|proposal| proposal.result).collect();
         metrics.batch_proposals.record(results.len() as u64);
         let round = pacing.begin_round(results.len());
+        follower_requests.announce_entry(is_of_one_partner(&raft, &results));
         let (responder, committed, completed) = ProgressResponder::new();
         let started = Instant::now();
         if raft.client_write_ff(Commands(payload), Some(responder)).await.is_err() {
@@ -157,6 +161,13 @@ pub(crate) async fn run(
             }
         });
     }
+}
+
+/// Whether an entry has just one proposal, of a follower that is a quorum together with this member.
+fn is_of_one_partner(raft: &Raft, results: &[ResultSender]) -> bool {
+    let [ResultSender { origin: Origin::Follower { id, .. }, .. }] = results else { return false };
+    let membership = raft.metrics().borrow_watched().membership_config.clone();
+    partners(*raft.node_id(), membership.membership().get_joint_config()).contains(id)
 }
 
 /// The span from the proposal of an entry to its commit, for one of the proposals that share the entry.

@@ -183,8 +183,8 @@ fn messages(
                 });
             }
             unanswered.lock().send(&proposals);
-            let header = headers.to(leader);
-            Some((pb::ForwardRequest { header, proposals }, (queue, headers, pending, unanswered, slots)))
+            let (header, has_room) = (headers.to(leader), slots.available_permits() >= MESSAGES_IN_FLIGHT / 2);
+            Some((pb::ForwardRequest { header, proposals, has_room }, (queue, headers, pending, unanswered, slots)))
         },
     )
 }

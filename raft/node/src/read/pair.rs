@@ -83,7 +83,7 @@ impl Standing {
 }
 
 /// The voters that are a quorum together with `own`, in each set while the membership is changing.
-fn partners(own: u64, voters: &[BTreeSet<u64>]) -> Vec<u64> {
+pub(crate) fn partners(own: u64, voters: &[BTreeSet<u64>]) -> Vec<u64> {
     let is_quorum =
         |pair: [u64; 2]| voters.iter().all(|set| pair.iter().filter(|id| set.contains(id)).count() > set.len() / 2);
     voters.first().into_iter().flatten().copied().filter(|id| *id != own && is_quorum([own, *id])).collect()

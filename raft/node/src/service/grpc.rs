@@ -10,7 +10,8 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::peer::headers::check_cluster;
 use crate::peer::identity::PeerIdentity;
 use crate::service::append::AppendStream;
-use crate::service::handlers::{ForwardStream, PeerHandlers, ReadIndexStream};
+use crate::service::forward::ForwardStream;
+use crate::service::handlers::{PeerHandlers, ReadIndexStream};
 
 /// Serves the peer protocol.
 #[derive(Clone)]

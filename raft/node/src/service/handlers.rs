@@ -6,11 +6,9 @@ use std::time::Duration;
 use api_proto::peer as pb;
 use futures::stream::{self, BoxStream, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
-use parking_lot::Mutex;
 use raft_state::store::MemberKind;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
-use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::election::fast_failover::VoteLock;
@@ -23,12 +21,13 @@ use crate::peer::headers::MessageHeaders;
 use crate::peer::identity::PeerIdentity;
 use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::peer::stored_logs::{check_rollback, stored_entries};
-use crate::propose::batch::{LogResult, Origin, QueuedProposal, ResultSender};
+use crate::propose::batch::QueuedProposal;
 use crate::propose::manager_window::ManagerWindow;
 use crate::raft::{Raft, read_state};
 use crate::read::pair::Standings;
 use crate::read::read_index::ReadIndexQueue;
 use crate::service::append::{self, AppendContext, AppendStream};
+use crate::service::forward::{self, ForwardContext, ForwardStream};
 use crate::service::heartbeat::raft_stopped;
 use crate::service::read_index::ReadIndexHandler;
 
@@ -49,8 +48,6 @@ pub(crate) struct PeerHandlers {
     pub(crate) is_first_member: bool,
 }
 
-/// Answers to forwarded proposals.
-pub(crate) type ForwardStream = BoxStream<'static, Result<pb::ForwardResponse, Status>>;
 /// Answers to requests for a read index.
 pub(crate) type ReadIndexStream = BoxStream<'static, Result<pb::ReadIndexResponse, Status>>;
 
@@ -143,50 +140,13 @@ impl PeerHandlers {
         &self,
         request: Request<Streaming<pb::ForwardRequest>>,
     ) -> Result<Response<ForwardStream>, Status> {
-        let (headers, batch) = (self.headers().of_call(&request), self.batch.clone());
-        let (mut inbound, follower_requests) = (request.into_inner(), self.admin.peers.follower_requests.clone());
-        let manager_window = self.manager_window.clone();
-        let (results, answered) = mpsc::unbounded_channel();
-        let (failed, failure) = oneshot::channel();
-        let peer = Arc::new(Mutex::new(0));
-        let sender = peer.clone();
-        tokio::spawn(async move {
-            let status = loop {
-                let message = match inbound.message().await {
-                    Ok(Some(message)) => message,
-                    Ok(None) => return,
-                    Err(status) => break status,
-                };
-                let from = match headers.check(message.header.as_ref()) {
-                    Ok(from) => from,
-                    Err(status) => break status,
-                };
-                *sender.lock() = from;
-                manager_window.record_client();
-                let open = follower_requests.open_proposal(from);
-                for proposal in message.proposals {
-                    let origin = Origin::Follower { _open: open.clone() };
-                    let result = ResultSender { ticket: proposal.ticket, results: results.clone(), origin };
-                    let trace = raft_trace::SpanContext::from_bytes(&proposal.trace);
-                    // An error: this member stops, and the stream ends with it.
-                    let _ = batch.send(QueuedProposal { encoded: proposal.commands, result, trace });
-                }
-            };
-            // An error: the answers have ended too.
-            let _ = failed.send(status);
-        });
-        let headers = self.headers().clone();
-        let answers = UnboundedReceiverStream::new(answered).ready_chunks(256).map(move |results| {
-            let verdict = |(ticket, result)| pb::Verdict {
-                ticket,
-                accepted: result == LogResult::Committed,
-                refused: result == LogResult::NotLogged,
-            };
-            let verdicts = results.into_iter().map(verdict).collect();
-            Ok(pb::ForwardResponse { header: headers.to(*peer.lock()), verdicts })
-        });
-        let end = stream::once(failure).filter_map(|f| async move { f.ok().map(Err) });
-        Ok(Response::new(answers.chain(end).boxed()))
+        let context = ForwardContext {
+            headers: self.headers().of_call(&request),
+            batch: self.batch.clone(),
+            follower_requests: self.admin.peers.follower_requests.clone(),
+            manager_window: self.manager_window.clone(),
+        };
+        Ok(Response::new(forward::answers(context, request.into_inner())))
     }
 
     pub(crate) async fn read_index(
