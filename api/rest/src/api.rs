@@ -7,6 +7,7 @@ use api_schema::apply::ShapeCache;
 use api_schema::openapi::SwaggerFragment;
 use raft_state::store::Store;
 
+use crate::access::first_attempt::Pauses;
 use crate::audit::buffer::AuditBuffer;
 use crate::authentication::state::AuthenticationState;
 use crate::authorization::state::AuthorizationState;
@@ -25,6 +26,7 @@ pub struct Api {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) authentication: AuthenticationState,
     pub(crate) authorization: AuthorizationState,
+    pub(crate) first_attempts: Pauses,
     pub(crate) audit: AuditBuffer,
     pub(crate) flow_control: Arc<FlowControl>,
     pub(crate) watch_index: WatchIndex,
@@ -48,6 +50,7 @@ impl Api {
             metrics: Arc::new(Metrics::new(flow_control.clone())),
             authentication: AuthenticationState::default(),
             authorization: AuthorizationState::default(),
+            first_attempts: Pauses::default(),
             audit: AuditBuffer::default(),
             flow_control,
             watch_index: WatchIndex::default(),

@@ -76,6 +76,8 @@ pub struct Config {
     pub all_know_atomic_writes: Arc<dyn Fn() -> bool + Send + Sync>,
     /// Whether every member can add charges to the usage of a quota.
     pub all_know_charges: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// Whether every member can check the premise of a write.
+    pub all_know_premises: Arc<dyn Fn() -> bool + Send + Sync>,
     /// What is kept of the past of objects.
     pub history: HistoryOptions,
     /// Whether every member can apply the commands of the history.
@@ -118,6 +120,7 @@ impl Config {
             admission_settings: Arc::default(),
             all_know_atomic_writes: Arc::new(|| true),
             all_know_charges: Arc::new(|| true),
+            all_know_premises: Arc::new(|| true),
             history: HistoryOptions::default(),
             all_keep_history: Arc::new(|| false),
             dialer: Arc::new(NoNetwork),

@@ -165,6 +165,7 @@ async fn dispatch(
     let user_agent = text(request.headers(), header::USER_AGENT);
     let mut context = context(&api, identity, kind, resource.namespace, &query, user_agent);
     context.custom = custom;
+    context.first_attempt = request.extensions().get().cloned();
     // A delete may bring `dryRun` in its body, and reads it itself.
     context.dry_run &= !verb.starts_with("delete");
     let name = resource.name.to_owned();
@@ -304,6 +305,7 @@ fn context(
         client: user_agent.split(' ').next().unwrap_or_default().chars().take(128).collect(),
         validation: query.field_validation,
         trusted: false,
+        first_attempt: None,
     }
 }
 

@@ -30,10 +30,12 @@ pub enum Feature {
     History = 7,
     /// The state machine adds charges to the usage of quotas.
     Charges = 8,
+    /// A write may carry the premise of its admission.
+    Premises = 9,
 }
 
 /// The highest level of this build.
-pub const FEATURE_LEVEL: u32 = Feature::Charges as u32;
+pub const FEATURE_LEVEL: u32 = Feature::Premises as u32;
 
 /// The feature levels of this member and of its cluster.
 #[derive(Debug)]

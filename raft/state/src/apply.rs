@@ -26,6 +26,7 @@ use crate::{Epoch, Revision};
 mod charges;
 mod leases;
 mod members;
+pub(crate) mod premise;
 mod txn;
 
 /// The result of applying one log entry.
@@ -217,6 +218,8 @@ impl State {
             Command::BumpRevision { by } => Ok(self.bump_revision(*by, applied)),
             Command::Compact { revision } => self.compact(*revision, applied),
             Command::Attributed(_, command) => Ok(self.apply_one(command, applied)),
+            Command::Premised(premise, command) if premise.holds(&self.live) => Ok(self.apply_one(command, applied)),
+            Command::Premised(..) => Err(Refusal::FalsePremise),
             Command::History(command) => {
                 let revision = self.live.scalars.revision;
                 self.history.apply(command, revision, &mut applied.delta.history);

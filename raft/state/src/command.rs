@@ -9,7 +9,7 @@ use crate::charge::Charge;
 use crate::cluster_metadata::JoinToken;
 use crate::payload::Payload;
 use crate::txn::Txn;
-use crate::{Epoch, Revision};
+use crate::{Epoch, Premise, Revision};
 
 /// The identity of one command across its retries, assigned by the master that took the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -106,13 +106,15 @@ pub enum Command {
     /// Write an object if its quotas have room for the charges, else refuse it as a conflict. The quotas take later revisions in
     /// the same log entry, which they share with other charges. Builds of level 7 cannot read it.
     Charged(ObjectCommand, Vec<Charge>),
+    /// A write of objects that is refused unless its premise holds. It stands inside its attribution. Builds of level 8 cannot read it.
+    Premised(Premise, Box<Command>),
 }
 
 impl Command {
-    /// The command without its attribution.
+    /// The command without its attribution and premise.
     pub fn unattributed(&self) -> &Self {
         match self {
-            Self::Attributed(_, command) => command,
+            Self::Attributed(_, command) | Self::Premised(_, command) => command.unattributed(),
             other => other,
         }
     }

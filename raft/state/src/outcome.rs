@@ -159,4 +159,7 @@ pub enum Refusal {
     /// The encrypted payload cannot be decrypted with the cluster's keys.
     #[error("the sealed value does not open")]
     NotDecryptable,
+    /// The [`Premise`](crate::Premise) of the write does not hold.
+    #[error("what the write was admitted by has changed")]
+    FalsePremise,
 }

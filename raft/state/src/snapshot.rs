@@ -15,7 +15,7 @@ use crate::keys::{KeyRange, RangeEnd};
 use crate::lease::Lease;
 use crate::resource_entries::ResourceEntries;
 use crate::scalars::Scalars;
-use crate::{Epoch, Revision};
+use crate::{Epoch, Policies, Revision, is_policy};
 
 /// The state at one revision. O(1) to take and to clone; readers need no lock.
 ///
@@ -29,6 +29,7 @@ pub struct Snapshot {
     /// Keys by the lease that they are attached to.
     attached: OrdSet<(i64, Bytes)>,
     pub(crate) cluster_metadata: ClusterMetadata,
+    policies: Policies,
     /// The quota that an update has last lost to, and how many have lost in a row.
     pub(crate) lost_updates: Option<(Arc<Entry>, u32)>,
 }
@@ -154,6 +155,11 @@ impl Snapshot {
         &self.cluster_metadata
     }
 
+    /// What a [`Premise`](crate::Premise) compares.
+    pub fn policies(&self) -> Policies {
+        self.policies
+    }
+
     /// The quota that updates keep losing to, until one of them succeeds. It is a hint for proposers of
     /// [charges](crate::charge), and neither stored nor part of a hash.
     pub fn contended_quota(&self) -> Option<&Entry> {
@@ -240,9 +246,11 @@ impl Snapshot {
         self.scalars.hash = self.scalars.hash.wrapping_add(entry.digest);
         let (key, lease) = (entry.key.clone(), entry.lease);
         let home = partition(&key);
+        let policy = is_policy(home).then(|| entry.clone());
         let mut following = |gap: Gap<'_>| {
             let fits = |next: &Arc<Entry>| gap.contains(&next.key) && next.lease == 0 && partition(&next.key) == home;
-            next.next_if(fits).inspect(|next| self.scalars.hash = self.scalars.hash.wrapping_add(next.digest))
+            next.next_if(|next| policy.is_none() && fits(next))
+                .inspect(|next| self.scalars.hash = self.scalars.hash.wrapping_add(next.digest))
         };
         let replaced = match self.partitions.get_mut(home) {
             Some(entries) => entries.insert(entry, &mut following),
@@ -250,6 +258,9 @@ impl Snapshot {
         };
         if let Some(replaced) = &replaced {
             self.scalars.hash = self.scalars.hash.wrapping_sub(replaced.digest);
+        }
+        if let Some(policy) = policy {
+            self.policies.replace(replaced.as_deref(), Some(&policy));
         }
         let before = replaced.map_or(0, |replaced| replaced.lease);
         if before != lease {
@@ -283,6 +294,9 @@ impl Snapshot {
         let Some(entries) = self.partitions.get_mut(partition(key)) else { return };
         if let Some(removed) = entries.remove(key) {
             self.scalars.hash = self.scalars.hash.wrapping_sub(removed.digest);
+            if is_policy(partition(key)) {
+                self.policies.replace(Some(&removed), None);
+            }
             self.detach(removed.lease, key);
         }
     }

@@ -144,6 +144,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
                     runtime_config: features.runtime_config,
                     all_know_atomic_writes: reached(Feature::AtomicObjects),
                     all_know_charges: reached(Feature::Charges),
+                    all_know_premises: reached(Feature::Premises),
                     history,
                     all_keep_history: reached(Feature::History),
                     access,

@@ -9,7 +9,7 @@ pub struct Finders {
     pub real: bool,
     /// The simulator, in real worlds with this script.
     pub script: Option<&'static str>,
-    /// The simulator, in model worlds with managers and nodes that run this workload.
+    /// The simulator, in model worlds that run this workload alone, with the managers and nodes that it needs.
     pub managers: Option<&'static str>,
     /// The black-box test, `jepsen`.
     pub jepsen: bool,
@@ -28,6 +28,7 @@ const FAILOVER: Finders = Finders { managers: Some("failover"), ..NONE };
 const JOBS: Finders = Finders { managers: Some("jobs"), ..NONE };
 const EVICTIONS: Finders = Finders { managers: Some("evictions"), ..NONE };
 const QUOTAS: Finders = Finders { managers: Some("quotas"), ..NONE };
+const RIGHTS: Finders = Finders { managers: Some("rights"), ..NONE };
 const JEPSEN: Finders = Finders { jepsen: true, ..NONE };
 const HISTORY: Finders = Finders { jepsen: true, ..MODEL };
 const UNDO: Finders = Finders { managers: Some("undo"), ..JEPSEN };
@@ -84,6 +85,7 @@ bugs! {
     WindowNotInSnapshot, SIM, "outcomes of retried commands are not loaded with a snapshot";
     RetryAppliedTwice, SIM, "a retried command is applied again";
     NoEpochFence, SIM, "commands of a deposed manager are applied";
+    PoliciesNotCompared, RIGHTS, "a write is applied though the rights that it was admitted by have ended";
     PreconditionIgnored, ALL_STORES, "a write that expects an older revision is applied now and then";
     CompactionAtDifferentPoints, SIM, "replicas compact at different revisions";
     RevisionResetAfterRestore, SIM, "after a load the revision is that of the newest live entry";

@@ -86,7 +86,9 @@ fn foreground_deletion_ends_whichever_member_leads() {
 
 #[test]
 fn each_scenario_converges_whichever_member_leads() {
-    for name in ["stateful_sets", "daemon_sets", "jobs", "cron_jobs", "evictions", "quotas", "failover", "undo"] {
+    for name in
+        ["stateful_sets", "daemon_sets", "jobs", "cron_jobs", "evictions", "quotas", "failover", "undo", "rights"]
+    {
         let overrides =
             PlanOverrides { clients: Some(vec![(row(name), ALL[row(name)].most)]), ..PlanOverrides::default() };
         for seed in 1..=8 {

@@ -9,6 +9,7 @@ use axum::body::HttpBody;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 
+use super::first_attempt::{self, FirstAttempt};
 use crate::audit::record::Record;
 use crate::audit::{annotate, annotations};
 use crate::authorization::read_barrier::{Freshness, ReadBarrier};
@@ -16,10 +17,10 @@ use crate::authorization::request_info::RequestInfo;
 use crate::authorization::watch_permit::WatchPermit;
 use crate::authorization::{self, Attributes, streams};
 use crate::flow_control::seat::Classification;
-use crate::request::Query;
 use crate::request::body::BodyDeadline;
 use crate::request::info::HISTORY_PATH;
 use crate::request::query::query_of;
+use crate::request::{Query, RequestBody};
 use crate::response::accounted;
 use crate::{Api, Identity, Status, authentication};
 
@@ -42,10 +43,11 @@ pub(crate) async fn apply<F: Future<Output = Result<Response, Status>>>(
     api: &Arc<Api>,
     path: &str,
     mut request: Request,
-    route: impl FnOnce(Identity, Request) -> F,
+    route: impl Fn(Identity, Request) -> F,
 ) -> Response {
     let info = RequestInfo::new(request.method(), path, query_of(&request));
     let (attributes, mut barrier) = (info.attributes(), barrier(api, &info, query_of(&request)));
+    barrier.first_attempt = FirstAttempt::begin(api, attributes, &request);
     let sender = authentication::authenticate(api, &mut request, &mut barrier).await;
     let sender = sender.and_then(|sender| sender.map_or_else(|| anonymous(api, path, attributes), Ok));
     api.metrics.access.authentication(sender.is_ok());
@@ -75,7 +77,7 @@ impl Filters<'_> {
         &mut self,
         sender: Identity,
         mut request: Request,
-        route: impl FnOnce(Identity, Request) -> F,
+        route: impl Fn(Identity, Request) -> F,
     ) -> Result<Response, Status> {
         let impersonated =
             authentication::impersonate(self.api, &sender, request.headers_mut(), &mut self.barrier).await?;
@@ -109,8 +111,25 @@ impl Filters<'_> {
         &mut self,
         identity: Identity,
         mut request: Request,
-        route: impl FnOnce(Identity, Request) -> F,
+        route: impl Fn(Identity, Request) -> F,
     ) -> Result<Response, Status> {
+        if let Some(attempt) = self.barrier.first_attempt.take().map(Arc::new) {
+            if first_attempt::is_tenant(&identity) && self.is_allowed_unconfirmed(&identity).await {
+                let (head, body) = request.into_parts();
+                let body = RequestBody::read_bytes(body, self.barrier.deadline).await?;
+                let mut first = Request::from_parts(head.clone(), body.clone().into());
+                first.extensions_mut().insert(attempt.clone());
+                let answer = route(identity.clone(), first).await;
+                if attempt.end(self.api) {
+                    self.api.metrics.access.authorization(true);
+                    return answer;
+                }
+                request = Request::from_parts(head, body.into());
+            }
+            if let Some(token) = &attempt.token {
+                authentication::authenticate_token(self.api, token, &mut self.barrier).await?;
+            }
+        }
         let connects = streams::needs_create(self.attributes, self.path, request.headers());
         if self.path != HISTORY_PATH {
             authorize(self.api, &identity, self.attributes, connects, &mut self.barrier).await?;
@@ -132,6 +151,10 @@ impl Filters<'_> {
         let permit = WatchPermit { api: self.api.clone(), identity: identity.clone(), path, query };
         request.extensions_mut().insert(permit.clone());
         Ok(permit.guard(route(identity, request).await?))
+    }
+
+    async fn is_allowed_unconfirmed(&self, identity: &Identity) -> bool {
+        authorization::chain::authorize(self.api, identity, self.attributes, self.barrier.deadline).await.allowed
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod config_file;
 mod cross_site;
 pub(crate) mod defaults;
 pub(crate) mod filters;
+pub(crate) mod first_attempt;
 pub(crate) mod kubeconfig;
 mod options;
 pub(crate) mod ttl_cache;

@@ -8,6 +8,7 @@ use raft_state::store::ReadLevel;
 use raft_state::{Entry, Snapshot};
 
 use super::request::Request;
+use crate::access::first_attempt::FirstAttempt;
 use crate::authorization::Attributes;
 use crate::authorization::chain::authorize;
 use crate::storage::{cached_forms, codec};
@@ -86,7 +87,7 @@ fn run_on(
         old: old.unwrap_or_default(),
         user: &context.identity.user,
         node: context.identity.node(),
-        cluster: &StoredObjects(snapshot),
+        cluster: &StoredObjects(snapshot, context.first_attempt.as_deref()),
         settings: &api.config.admission_settings.plugins,
         outcome: Outcome::default(),
     };
@@ -111,15 +112,30 @@ async fn is_granted(api: &Api, request: &Request<'_>, permission: &Permission) -
     false
 }
 
-struct StoredObjects(Snapshot);
+struct StoredObjects<'a>(Snapshot, Option<&'a FirstAttempt>);
 
-impl Cluster for StoredObjects {
+impl StoredObjects<'_> {
+    /// A key or prefix that a plugin is about to read. The premise of a first attempt is about policies only.
+    fn key(&self, kind: &Kind, namespace: &str, name: &str) -> String {
+        let key = kind.key(namespace, name);
+        if let Some(attempt) = self.1.filter(|_| !raft_state::is_policy(key.as_bytes())) {
+            attempt.give_up();
+        }
+        key
+    }
+}
+
+impl Cluster for StoredObjects<'_> {
     fn get(&self, kind: &Kind, namespace: &str, name: &str) -> Option<Value> {
-        self.0.get(kind.key(namespace, name).as_bytes()).map(|entry| decoded(kind, entry))
+        self.0.get(self.key(kind, namespace, name).as_bytes()).map(|entry| decoded(kind, entry))
     }
 
     fn list(&self, kind: &Kind, namespace: &str, max: usize) -> Vec<Value> {
-        self.0.range(kind.key(namespace, "").as_bytes(), None).take(max).map(|entry| decoded(kind, entry)).collect()
+        self.0
+            .range(self.key(kind, namespace, "").as_bytes(), None)
+            .take(max)
+            .map(|entry| decoded(kind, entry))
+            .collect()
     }
 }
 

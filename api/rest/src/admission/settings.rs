@@ -89,6 +89,11 @@ struct WebhookEntry {
 struct PolicyEntry {}
 
 impl AdmissionSettings {
+    /// Whether a built-in plugin counts requests, or tells another server of them.
+    pub(crate) fn has_side_effects(&self) -> bool {
+        self.event_limits.is_some() || self.image_policy.is_some()
+    }
+
     /// Sets the seconds of the tolerations that DefaultTolerationSeconds adds.
     pub fn set_toleration_seconds(&mut self, not_ready: u32, unreachable: u32) {
         self.plugins.outages = api_admission::settings::OutageSeconds { not_ready, unreachable };

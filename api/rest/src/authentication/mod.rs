@@ -16,4 +16,4 @@ mod webhook;
 
 pub(crate) use impersonation::impersonate;
 pub use middleware::{identified, impersonated};
-pub(crate) use request_identity::authenticate;
+pub(crate) use request_identity::{authenticate, authenticate_token};

@@ -35,8 +35,16 @@ pub(crate) async fn authenticate(
         return Ok(Some(identity));
     }
     let Some(token) = token else { return Ok(None) };
-    match Box::pin(bearer_token::authenticate(api, &token, &[], barrier)).await {
-        Ok((identity, _)) => Ok(Some(identity)),
+    authenticate_token(api, &token, barrier).await.map(Some)
+}
+
+/// The bearer of a token for the API.
+///
+/// # Errors
+/// As [`authenticate`].
+pub(crate) async fn authenticate_token(api: &Api, token: &str, barrier: &mut ReadBarrier) -> Result<Identity, Status> {
+    match Box::pin(bearer_token::authenticate(api, token, &[], barrier)).await {
+        Ok((identity, _)) => Ok(identity),
         Err(TokenError::Unverifiable(error)) => Err(Status::authenticating(&error)),
         Err(why) => {
             tracing::debug!(%why, "a token was not accepted");

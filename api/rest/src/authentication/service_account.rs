@@ -8,7 +8,7 @@ use api_kinds::core::node::NODE;
 use api_kinds::core::secret::SECRET;
 use api_kinds::core::service_account::SERVICE_ACCOUNT;
 use api_kinds::pod::POD;
-use raft_state::Snapshot;
+use raft_state::{Entry, Snapshot};
 
 use super::token_check::{Bearer, TokenCheck, TokenError};
 use crate::Identity;
@@ -31,8 +31,13 @@ pub(super) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, T
         return Err(TokenError::NotYetValid);
     }
     let audiences = check.shared_audiences(&claims.audiences, &of_api)?;
-    let found =
-        check.look_up(|snapshot| is_bound_to_existing(snapshot, &claims, now_s).then(|| identity(&claims))).await?;
+    if let Some(attempt) = &mut check.barrier.first_attempt
+        && let Some(objects) = bound_objects(&check.api.store.snapshot(), &claims, now_s)
+    {
+        attempt.rest_on_token(check.token, objects.into_iter());
+        return Ok((identity(&claims), audiences));
+    }
+    let found = check.look_up(|snapshot| bound_objects(snapshot, &claims, now_s).map(|_| identity(&claims))).await?;
     Ok((found.ok_or(TokenError::Invalidated)?, audiences))
 }
 
@@ -45,18 +50,22 @@ fn verified_claims(check: &TokenCheck<'_>) -> Option<Arc<Claims>> {
     })
 }
 
-/// Whether every object that a token is bound to still exists.
-fn is_bound_to_existing(snapshot: &Snapshot, claims: &Claims, now_s: i64) -> bool {
-    let exists = |kind: &Kind, namespace: &str, wanted: &Reference| {
-        let Some(entry) = snapshot.get(kind.key(namespace, &wanted.name).as_bytes()) else { return false };
+/// The objects that a token is bound to; `None` unless all of them still exist.
+fn bound_objects<'a>(snapshot: &'a Snapshot, claims: &Claims, now_s: i64) -> Option<Vec<&'a Entry>> {
+    let existing = |(kind, wanted): (&Kind, &Reference)| {
+        let entry = snapshot.get(kind.key(&claims.namespace, &wanted.name).as_bytes())?;
         let metadata = &cached_forms::decoded(entry)["metadata"];
         let deleted_at = metadata["deletionTimestamp"].as_str().and_then(api_kinds::time::parse);
-        metadata["uid"] == wanted.uid.as_str() && deleted_at.is_none_or(|at_us| at_us / 1_000_000 + LEEWAY_S >= now_s)
+        let counts = deleted_at.is_none_or(|at_us| at_us / 1_000_000 + LEEWAY_S >= now_s);
+        (metadata["uid"] == wanted.uid.as_str() && counts).then_some(&**entry)
     };
-    exists(&SERVICE_ACCOUNT, &claims.namespace, &claims.account)
-        && claims.pod.as_ref().is_none_or(|pod| exists(&POD, &claims.namespace, pod))
-        && claims.secret.as_ref().is_none_or(|secret| exists(&SECRET, &claims.namespace, secret))
-        && (claims.pod.is_some() || claims.node.as_ref().is_none_or(|node| exists(&NODE, "", node)))
+    let references = [
+        (&SERVICE_ACCOUNT, Some(&claims.account)),
+        (&POD, claims.pod.as_ref()),
+        (&SECRET, claims.secret.as_ref()),
+        (&NODE, claims.node.as_ref().filter(|_| claims.pod.is_none())),
+    ];
+    references.into_iter().filter_map(|(kind, reference)| Some((kind, reference?))).map(existing).collect()
 }
 
 fn identity(claims: &Claims) -> Identity {

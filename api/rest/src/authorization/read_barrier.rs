@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use raft_state::store::{ReadError, ReadLevel};
 
 use crate::Api;
+use crate::access::first_attempt::FirstAttempt;
 
 /// How old a confirmation may be for [`Freshness::Recent`], and for admission: with the time of the request, less than a second.
 const RECENT: Duration = Duration::from_millis(500);
@@ -30,11 +31,13 @@ pub(crate) struct ReadBarrier {
     freshness: Freshness,
     pub(crate) deadline: Instant,
     outcome: Option<Result<(), ReadError>>,
+    /// An attempt that does without it. Only who adds to its premise may leave the barrier out.
+    pub(crate) first_attempt: Option<FirstAttempt>,
 }
 
 impl ReadBarrier {
     pub(crate) fn new(freshness: Freshness, deadline: Instant) -> Self {
-        Self { freshness, deadline, outcome: None }
+        Self { freshness, deadline, outcome: None, first_attempt: None }
     }
 
     /// Waits until this member's state is current enough to allow the request.
@@ -79,6 +82,7 @@ impl ReadBarrier {
     }
 }
 
-fn is_recent(api: &Api) -> bool {
+/// Whether a quorum has confirmed this member's state a moment ago.
+pub(crate) fn is_recent(api: &Api) -> bool {
     api.authorization.confirmed_at.lock().is_some_and(|at| at.elapsed() < RECENT)
 }

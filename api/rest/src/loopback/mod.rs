@@ -209,6 +209,7 @@ impl Api {
             client: caller.manager.clone(),
             validation: FieldValidation::Ignore,
             trusted: caller.trusted,
+            first_attempt: None,
         })
     }
 }

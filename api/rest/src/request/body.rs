@@ -34,8 +34,12 @@ impl RequestBody {
         let content_type = content_type.split(';').next().unwrap_or_default().trim().to_owned();
         // Only a request without a body lacks the extension.
         let deadline = request.extensions().get::<BodyDeadline>().map_or_else(Instant::now, |deadline| deadline.0);
-        let bytes = read(request.into_body(), BODY_BYTES_MAX, deadline, allowance::current()).await?;
-        Ok(Self { content_type, bytes })
+        Ok(Self { content_type, bytes: Self::read_bytes(request.into_body(), deadline).await? })
+    }
+
+    /// Reads the bytes alone.
+    pub(crate) async fn read_bytes(body: Body, deadline: Instant) -> Result<Bytes, Status> {
+        read(body, BODY_BYTES_MAX, deadline, allowance::current()).await
     }
 }
 

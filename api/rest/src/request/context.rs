@@ -1,5 +1,6 @@
 //! The context of a request, for handlers.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use api_crd::CustomVersion;
@@ -9,6 +10,7 @@ use raft_state::Epoch;
 
 use super::object_type::ObjectType;
 use crate::Identity;
+use crate::access::first_attempt::FirstAttempt;
 
 /// One request, whether it came over HTTP or from a controller.
 #[derive(Clone, Debug)]
@@ -29,6 +31,8 @@ pub(crate) struct Context {
     pub(crate) validation: FieldValidation,
     /// Skips validation by kind, for the objects that every cluster has: their endpoints may be loopback addresses, for example.
     pub(crate) trusted: bool,
+    /// Set while no quorum has confirmed the state by which the request is let in.
+    pub(crate) first_attempt: Option<Arc<FirstAttempt>>,
 }
 
 impl Context {

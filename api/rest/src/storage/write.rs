@@ -5,7 +5,7 @@ use std::time::Instant;
 use api_json::{Map, Value};
 use bytes::Bytes;
 use raft_state::store::Store;
-use raft_state::{Action, Command, Expect, ObjectCommand, Outcome, Revision};
+use raft_state::{Action, Author, Command, Expect, ObjectCommand, Outcome, Revision};
 
 use super::attribution::author;
 use super::codec::EncodedObject;
@@ -34,8 +34,21 @@ pub(crate) async fn propose(
     expect: Expect,
     action: Action,
 ) -> Result<Revision, WriteError> {
-    let command = command(context, key, expect, action);
-    commit(&*api.store, api.attributed(command, || vec![author(context)]), context.deadline).await
+    commit_for(api, context, command(context, key, expect, action), || vec![author(context)]).await
+}
+
+/// Proposes the command of a request, with its authors and its premise.
+pub(crate) async fn commit_for(
+    api: &Api,
+    context: &Context,
+    command: Command,
+    authors: impl FnOnce() -> Vec<Author>,
+) -> Result<Revision, WriteError> {
+    let commit = |command| commit(&*api.store, api.attributed(command, authors), context.deadline);
+    match &context.first_attempt {
+        Some(attempt) => attempt.commit(api, command, commit).await,
+        None => commit(command).await,
+    }
 }
 
 /// The command of a request on one object.

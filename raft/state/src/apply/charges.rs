@@ -5,13 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::charge::{Charge, Usage};
+use crate::charge::{Charge, QUOTAS, Usage};
 use crate::command::{Attribution, Command, ObjectCommand};
 use crate::{Entry, Outcome, Refusal, State};
 
 use super::{ApplyResult, Change};
-
-const QUOTAS: &[u8] = b"/registry/core/resourcequotas/";
 
 /// The charges of a log entry that their quotas do not show yet.
 #[derive(Default)]

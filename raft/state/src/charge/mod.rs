@@ -15,6 +15,9 @@ use xxhash_rust::xxh3::xxh3_128;
 pub use self::amount::{Amount, Notation};
 use crate::{Entry, Payload};
 
+/// The prefix of the keys of quotas.
+pub(crate) const QUOTAS: &[u8] = b"/registry/core/resourcequotas/";
+
 /// The beginning of the usage in a quota's JSON. The status comes last, so the last match is the right one.
 const USED: &[u8] = br#""used":{"#;
 
@@ -62,6 +65,11 @@ impl Usage {
         let amounts = str::from_utf8(&json[start..end]).ok()?.split(',').map(read_member).collect::<Option<_>>()?;
         json.drain(start..end);
         Some(Self { key: stored.key_bytes(), splice_at, definition: xxh3_128(&json), rest: (json, start), amounts })
+    }
+
+    /// The digest of all of the quota but its usage.
+    pub(crate) fn definition(&self) -> u128 {
+        self.definition
     }
 
     /// A charge of this quota; `None` when the state machine would refuse it at this usage.

@@ -21,7 +21,7 @@ const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const WRITERS: usize = 4;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// This build's `raft_node::FEATURE_LEVEL`.
-const LEVEL: u64 = 8;
+const LEVEL: u64 = 9;
 
 /// A client that reconnects after GOAWAY, as HTTP clients do, and retries requests that the old connection did not accept, or
 /// may not have accepted.

@@ -15,6 +15,7 @@ mod reads;
 mod refusals;
 mod replicas;
 mod revisions;
+mod rights;
 mod watches;
 
 use checker::Checker;
@@ -34,6 +35,7 @@ pub static ALL: &[Property] = &[
     Property { name: "nothing is applied twice", make: || Box::<applied_once::AppliedOnce>::default() },
     Property { name: "refusals are true", make: || Box::<refusals::Refusals>::default() },
     Property { name: "a stale epoch changes nothing", make: || Box::<epochs::Epochs>::default() },
+    Property { name: "rights end at once", make: || Box::<rights::Rights>::default() },
     Property { name: "transactions are atomic", make: || Box::<bank::Bank>::default() },
     Property { name: "leases end once, in their time", make: || Box::<leases::Leases>::default() },
     Property { name: "leases live as long as promised", make: || Box::<lease_time::LeaseTime>::default() },

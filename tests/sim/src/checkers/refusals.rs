@@ -73,7 +73,10 @@ impl Refusals {
 
     fn check(&self, writes: &[ObjectCommand], outcome: &Outcome, violations: &mut Vec<String>) {
         let expected = writes.iter().find_map(|write| self.expected(write));
-        let stale = matches!(outcome, Outcome::Refused(Refusal::StaleEpoch { .. } | Refusal::OutcomeUnknown));
+        let stale = matches!(
+            outcome,
+            Outcome::Refused(Refusal::StaleEpoch { .. } | Refusal::FalsePremise | Refusal::OutcomeUnknown)
+        );
         let fits = match (&expected, outcome) {
             (None, Outcome::Done { .. }) => true,
             (Some(expected), Outcome::Refused(refusal)) => expected == refusal || stale,

@@ -15,6 +15,7 @@ mod leases;
 mod objects;
 mod owners;
 pub(crate) mod quotas;
+pub(crate) mod rights;
 pub(crate) mod scenario;
 pub(crate) mod stateful_sets;
 mod undo;
@@ -87,6 +88,8 @@ pub static ALL: &[Workload] = &[
     Workload { name: "undo", chance_permille: 0, most: 1, needs: Needs::Managers, start: undo::start },
     // For the script `spare-follower`: it needs a world in which nobody else asks a follower.
     Workload { name: "at_leader", chance_permille: 0, most: 4, needs: Needs::Stores, start: objects::start_at_leader },
+    // It runs only when it is named, for its binding is no object that managers could read.
+    Workload { name: "rights", chance_permille: 0, most: 4, needs: Needs::Stores, start: rights::start },
 ];
 
 /// Whether one of these rows needs managers.

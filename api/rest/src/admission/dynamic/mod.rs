@@ -44,6 +44,7 @@ pub(super) async fn mutate(
     warnings: &mut Vec<String>,
 ) -> Result<(), Status> {
     let Some(attempt) = Attempt::begin(api, request, Phase::Mutating) else { return Ok(()) };
+    require_confirmed(&attempt)?;
     let verdict = Box::pin(mutating::run(&attempt, object, managers)).await;
     attempt.end(verdict, warnings)
 }
@@ -59,8 +60,15 @@ pub(super) async fn validate(
         return Box::pin(param_access::check(api, request, object)).await;
     }
     let Some(attempt) = Attempt::begin(api, request, Phase::Validating) else { return Ok(()) };
+    require_confirmed(&attempt)?;
     let verdict = Box::pin(run_validating(&attempt, object)).await;
     attempt.end(verdict, warnings)
+}
+
+/// No webhook is called for a user whose rights may have ended, and a policy's parameters are in no premise.
+fn require_confirmed(attempt: &Attempt<'_>) -> Result<(), Status> {
+    let is_matched = || !binding::matching(attempt).is_empty() || !webhook::matching(attempt).is_empty();
+    attempt.request.context.first_attempt.as_ref().filter(|_| is_matched()).map_or(Ok(()), |first| Err(first.give_up()))
 }
 
 /// Webhooks are called all at once. Of several refusals the first in the order of configurations counts.

@@ -7,7 +7,7 @@ use super::ledger::{self, Charge};
 use crate::Api;
 use crate::admission::request::Request;
 use crate::storage::attribution::{api_server, author};
-use crate::storage::write::{WriteError, commit};
+use crate::storage::write::{WriteError, commit_for};
 
 /// Tries until the quotas accept or refuse the object. The deadline of the request bounds that.
 pub(super) async fn put(
@@ -34,8 +34,7 @@ pub(super) async fn put(
                 Command::Objects([Ok(write.clone())].into_iter().chain(quotas).collect::<Result<_, _>>()?)
             }
         };
-        let command = api.attributed(command, || vec![author(context), api_server()]);
-        match commit(&*api.store, command, context.deadline).await {
+        match commit_for(api, context, command, || vec![author(context), api_server()]).await {
             Err(WriteError::Refused(Refusal::Conflict { .. } | Refusal::NotFound)) if !is_outdated(api, write) => {}
             outcome => return outcome,
         }

@@ -5,6 +5,7 @@ mod audit;
 mod authentication;
 mod authorizers;
 mod claim_status;
+mod first_attempts;
 mod flow_control;
 mod node;
 mod oidc;

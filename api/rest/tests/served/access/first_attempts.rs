@@ -1,0 +1,168 @@
+//! A tenant's creations through a member whose snapshot is old. The clock stands still, so that its last confirmation stays recent.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+
+use api_json::{Value, json};
+use api_rest::Config;
+use futures::poll;
+use http::Method;
+use raft_state::store::Store;
+use tests_solo::FollowerStore;
+
+use super::{DEFAULT, RBAC};
+use crate::server::Server;
+
+const WEBHOOKS: &str = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
+
+/// The account `robot` may edit the default namespace. Its token is bound to the pod `holder`.
+struct Scene {
+    leader: Server,
+    store: Arc<FollowerStore>,
+    follower: Server,
+    token: String,
+}
+
+fn pod(name: &str) -> Value {
+    json!({"metadata": {"name": name}, "spec": {"serviceAccountName": "robot", "containers": [{"name": "c", "image": "i"}]}})
+}
+
+fn webhook(resource: &str) -> Value {
+    json!({"metadata": {"name": resource}, "webhooks": [{
+        "name": "hook.example.com", "clientConfig": {"url": "https://hook.invalid"}, "sideEffects": "None", "admissionReviewVersions": ["v1"],
+        "rules": [{"operations": ["*"], "apiGroups": [""], "apiVersions": ["v1"], "resources": [resource]}],
+    }]})
+}
+
+fn binding() -> Value {
+    json!({
+        "metadata": {"name": "robot"}, "roleRef": {"kind": "ClusterRole", "name": "system:aggregate-to-edit"},
+        "subjects": [{"kind": "ServiceAccount", "name": "robot"}],
+    })
+}
+
+impl Scene {
+    async fn new(change: impl FnOnce(&mut Config)) -> Self {
+        let leader = Server::new().await;
+        leader.post(&format!("{DEFAULT}/serviceaccounts"), &json!({"metadata": {"name": "robot"}})).await.ok();
+        leader.post(&format!("{RBAC}/namespaces/default/rolebindings"), &binding()).await.ok();
+        leader.post(&format!("{DEFAULT}/pods"), &pod("holder")).await.ok();
+        let spec = json!({"spec": {"boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": "holder"}}});
+        let issued = leader.post(&format!("{DEFAULT}/serviceaccounts/robot/token"), &spec).await.ok();
+        let store = FollowerStore::of(leader.store.clone());
+        let follower = leader.member(store.clone(), change).await;
+        let scene = Self { leader, store, follower, token: issued["status"]["token"].as_str().unwrap().to_owned() };
+        assert_eq!(scene.create("first").await, (201, 1), "nothing is confirmed yet");
+        scene
+    }
+
+    /// The code, and how often the quorum was asked.
+    async fn create(&self, name: &str) -> (u16, usize) {
+        self.post("pods", &pod(name)).await
+    }
+
+    async fn post(&self, path: &str, object: &Value) -> (u16, usize) {
+        self.store.linearizable_reads.store(0, SeqCst);
+        let answer = self.follower.as_bearer(&self.token, Method::POST, &format!("{DEFAULT}/{path}"), object).await;
+        (answer.code.as_u16(), self.store.linearizable_reads.load(SeqCst))
+    }
+
+    async fn exists(&self, name: &str) -> bool {
+        self.leader.get(&format!("{DEFAULT}/pods/{name}")).await.code == 200
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_creation_asks_no_quorum_while_policies_stay_the_same() {
+    let scene = Scene::new(|_| {}).await;
+    scene.leader.post(WEBHOOKS, &webhook("secrets")).await.ok();
+    scene.store.lag_at(scene.leader.store.snapshot());
+    scene.leader.post(&format!("{DEFAULT}/pods"), &pod("other")).await.ok();
+    assert_eq!(scene.create("a").await, (201, 0));
+    assert_eq!(scene.create("a").await, (409, 0));
+    let service = json!({"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80}]}});
+    assert_eq!(scene.post("services", &service).await, (201, 1), "it allocates an address");
+    assert_eq!(scene.post("pods?dryRun=All", &pod("b")).await, (201, 1), "it has no command");
+    assert_eq!(scene.create("b").await, (201, 0));
+    tokio::time::advance(Duration::from_secs(1)).await;
+    assert_eq!(scene.create("c").await, (201, 1), "the member may have been cut off");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_of_a_lower_level_gets_no_premise() {
+    let scene = Scene::new(|config| config.all_know_premises = Arc::new(|| false)).await;
+    assert_eq!(scene.create("a").await, (201, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_was_acknowledged_before_a_creation_holds_for_it() {
+    let (bindings, none) = (format!("{RBAC}/namespaces/default/rolebindings"), json!({}));
+    let hard = json!({"hard": {"pods": "1"}});
+    let quota = json!({"metadata": {"name": "q"}, "spec": hard, "status": hard});
+    let limits = json!({"metadata": {"name": "l"}, "spec": {"limits": [{"type": "Pod", "min": {"cpu": "1"}}]}});
+    let restricted =
+        json!({"metadata": {"name": "default", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}});
+    let role = json!({"metadata": {"name": "system:aggregate-to-edit"}});
+    let at = |path: &str| format!("{DEFAULT}/{path}");
+    for (changes, code) in [
+        (vec![("DELETE", format!("{bindings}/robot"), &none)], 403),
+        (vec![("PUT", format!("{RBAC}/clusterroles/system:aggregate-to-edit"), &role)], 403),
+        (vec![("DELETE", at("serviceaccounts/robot"), &none)], 401),
+        (vec![("DELETE", at("pods/holder"), &none)], 401),
+        (vec![("POST", at("resourcequotas"), &quota), ("PUT", at("resourcequotas/q/status"), &quota)], 403),
+        (vec![("POST", at("limitranges"), &limits)], 403),
+        (vec![("PUT", DEFAULT.to_owned(), &restricted)], 403),
+        (vec![("POST", WEBHOOKS.to_owned(), &webhook("pods"))], 500),
+        (vec![("POST", at("serviceaccounts"), &json!({"metadata": {"name": "unrelated"}}))], 201),
+    ] {
+        let scene = Scene::new(|_| {}).await;
+        scene.store.lag_at(scene.leader.store.snapshot());
+        for (method, path, object) in &changes {
+            let headers = [("content-type", "application/json")];
+            scene.leader.send(method.parse().unwrap(), path, &headers, object.to_string()).await.ok();
+        }
+        assert_eq!((scene.create("a").await.0, scene.exists("a").await), (code, code == 201), "{changes:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_user_who_still_has_the_right_learns_why_an_object_is_refused() {
+    for (ended, code) in [("rolebindings", 403), ("serviceaccounts", 401)] {
+        let scene = Scene::new(|_| {}).await;
+        scene.store.lag_at(scene.leader.store.snapshot());
+        let group = if ended == "rolebindings" { RBAC } else { "/api/v1" };
+        scene.leader.delete(&format!("{group}/namespaces/default/{ended}/robot"), &json!({})).await.ok();
+        assert_eq!(scene.create("No name").await.0, code, "{ended}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_webhook_is_called_in_a_first_attempt() {
+    let scene = Scene::new(|_| {}).await;
+    let mut ignored = webhook("pods");
+    ignored["webhooks"][0]["failurePolicy"] = "Ignore".into();
+    scene.leader.post(WEBHOOKS, &ignored).await.ok();
+    assert_eq!(scene.create("a").await, (201, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_right_that_ends_before_the_commit_ends_the_creation() {
+    let scene = Scene::new(|_| {}).await;
+    let gate = scene.store.gate.lock().await;
+    let mut creation = Box::pin(scene.create("a"));
+    assert!(poll!(&mut creation).is_pending());
+    scene.leader.delete(&format!("{RBAC}/namespaces/default/rolebindings/robot"), &json!({})).await.ok();
+    drop(gate);
+    assert_eq!((creation.await.0, scene.exists("a").await), (403, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_attempt_in_vain_is_followed_by_a_pause() {
+    let scene = Scene::new(|_| {}).await;
+    assert_eq!(scene.create("No name").await.0, 422);
+    assert_eq!(scene.create("a").await, (201, 1));
+    assert_eq!(scene.post("configmaps", &json!({"metadata": {"name": "a"}})).await, (201, 0));
+    tokio::time::advance(Duration::from_secs(1)).await;
+    assert_eq!([scene.create("b").await, scene.create("c").await], [(201, 1), (201, 0)]);
+}
