@@ -64,7 +64,8 @@ struct Shared {
 struct State {
     /// The duty, while nobody has it.
     put_down: Option<Duty>,
-    alarm_at: Instant,
+    /// `None` once it has gone off.
+    alarm_at: Option<Instant>,
     has_standby: bool,
     has_ended: bool,
 }
@@ -79,9 +80,9 @@ impl RaftThread {
     /// Starts the threads of the member with this name.
     pub(crate) fn start(name: &str) -> io::Result<Self> {
         let name = format!("raft-{name}");
-        let runtime = Builder::new_current_thread().thread_name(&name).enable_all().build()?;
         let alarm = rustix::time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?;
-        let state = State { put_down: None, alarm_at: Instant::now(), has_standby: false, has_ended: false };
+        let runtime = Builder::new_current_thread().thread_name(&name).enable_all().build()?;
+        let state = State { put_down: None, alarm_at: None, has_standby: false, has_ended: false };
         let shared = Arc::new(Shared { state: Mutex::new(state), alarm, ended: Condvar::new() });
         let (sender, orders) = mpsc::unbounded_channel();
         let started = Self { handle: runtime.handle().clone(), orders: sender, shared };
@@ -127,8 +128,8 @@ impl Shared {
                 continue;
             }
             let now = Instant::now();
-            if state.alarm_at < now + ERRAND_TIME {
-                state.alarm_at = now + ALARM_AFTER;
+            if state.alarm_at.is_none_or(|at| at < now + ERRAND_TIME) {
+                state.alarm_at = Some(now + ALARM_AFTER);
                 self.set_alarm(ALARM_AFTER);
             }
             state.put_down = Some(duty);
@@ -147,7 +148,8 @@ impl Shared {
     fn stand_by(&self) -> Option<Duty> {
         loop {
             let mut state = self.state.lock();
-            if state.has_ended || (state.put_down.is_some() && Instant::now() >= state.alarm_at) {
+            state.alarm_at = None;
+            if state.has_ended || state.put_down.is_some() {
                 state.has_standby = false;
                 return state.put_down.take();
             }
