@@ -219,7 +219,7 @@ impl State {
             Command::Compact { revision } => self.compact(*revision, applied),
             Command::Attributed(_, command) => Ok(self.apply_one(command, applied)),
             Command::Premised(premise, command) if premise.holds(&self.live) => Ok(self.apply_one(command, applied)),
-            Command::Premised(..) => Err(Refusal::FalsePremise),
+            Command::Premised(..) => Err(Refusal::FALSE_PREMISE),
             Command::History(command) => {
                 let revision = self.live.scalars.revision;
                 self.history.apply(command, revision, &mut applied.delta.history);

@@ -159,7 +159,10 @@ pub enum Refusal {
     /// The encrypted payload cannot be decrypted with the cluster's keys.
     #[error("the sealed value does not open")]
     NotDecryptable,
-    /// The [`Premise`](crate::Premise) of the write does not hold.
-    #[error("what the write was admitted by has changed")]
-    FalsePremise,
+}
+
+impl Refusal {
+    /// The [`Premise`](crate::Premise) of a write does not hold. No key has this revision. Outcomes are stored, and with a variant of its
+    /// own earlier builds could not open the state after a downgrade.
+    pub const FALSE_PREMISE: Self = Self::Conflict { mod_revision: 0 };
 }

@@ -71,7 +71,6 @@ fn refusal_numbers(refusal: &Refusal) -> [u64; 4] {
         Refusal::FutureRevision { requested, current } => [12, *requested, *current, 0],
         Refusal::CompactedRevision { requested, floor } => [13, *requested, *floor, 0],
         Refusal::NotDecryptable => [14, 0, 0, 0],
-        Refusal::FalsePremise => [15, 0, 0, 0],
     }
 }
 

@@ -100,7 +100,7 @@ impl FirstAttempt {
         self.is_final.store(true, Ordering::Relaxed);
         let premise = Premise::new(self.policies, self.versions.clone());
         match commit(Command::Premised(premise, Box::new(command))).await {
-            Err(WriteError::Refused(Refusal::FalsePremise)) => Err(WriteError::Final(self.give_up())),
+            Err(WriteError::Refused(Refusal::FALSE_PREMISE)) => Err(WriteError::Final(self.give_up())),
             result => result,
         }
     }

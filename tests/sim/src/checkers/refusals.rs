@@ -75,7 +75,7 @@ impl Refusals {
         let expected = writes.iter().find_map(|write| self.expected(write));
         let stale = matches!(
             outcome,
-            Outcome::Refused(Refusal::StaleEpoch { .. } | Refusal::FalsePremise | Refusal::OutcomeUnknown)
+            Outcome::Refused(Refusal::StaleEpoch { .. } | Refusal::FALSE_PREMISE | Refusal::OutcomeUnknown)
         );
         let fits = match (&expected, outcome) {
             (None, Outcome::Done { .. }) => true,
