@@ -218,7 +218,7 @@ impl State {
             Command::BumpRevision { by } => Ok(self.bump_revision(*by, applied)),
             Command::Compact { revision } => self.compact(*revision, applied),
             Command::Attributed(_, command) => Ok(self.apply_one(command, applied)),
-            Command::Premised(premise, command) if premise.holds(&self.live) => Ok(self.apply_one(command, applied)),
+            Command::Premised(premise, command) if self.live.upholds(premise) => Ok(self.apply_one(command, applied)),
             Command::Premised(..) => Err(Refusal::FALSE_PREMISE),
             Command::History(command) => {
                 let revision = self.live.scalars.revision;

@@ -15,7 +15,7 @@ use crate::keys::{KeyRange, RangeEnd};
 use crate::lease::Lease;
 use crate::resource_entries::ResourceEntries;
 use crate::scalars::Scalars;
-use crate::{Epoch, Policies, Revision, is_policy};
+use crate::{Epoch, Policies, Premise, Revision, is_policy};
 
 /// The state at one revision. O(1) to take and to clone; readers need no lock.
 ///
@@ -155,9 +155,13 @@ impl Snapshot {
         &self.cluster_metadata
     }
 
-    /// What a [`Premise`](crate::Premise) compares.
+    /// What a [`Premise`] compares.
     pub fn policies(&self) -> Policies {
         self.policies
+    }
+
+    pub(crate) fn upholds(&self, premise: &Premise) -> bool {
+        premise.holds(self.policies, |key| Some(self.get(key)?.mod_revision))
     }
 
     /// The quota that updates keep losing to, until one of them succeeds. It is a hint for proposers of

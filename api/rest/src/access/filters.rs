@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use super::first_attempt::{self, FirstAttempt};
 use crate::audit::record::Record;
 use crate::audit::{annotate, annotations};
-use crate::authorization::read_barrier::{Freshness, ReadBarrier};
+use crate::authorization::read_barrier::{Freshness, ReadBarrier, is_recent};
 use crate::authorization::request_info::RequestInfo;
 use crate::authorization::watch_permit::WatchPermit;
 use crate::authorization::{self, Attributes, streams};
@@ -47,7 +47,9 @@ pub(crate) async fn apply<F: Future<Output = Result<Response, Status>>>(
 ) -> Response {
     let info = RequestInfo::new(request.method(), path, query_of(&request));
     let (attributes, mut barrier) = (info.attributes(), barrier(api, &info, query_of(&request)));
-    barrier.first_attempt = FirstAttempt::begin(api, attributes, &request);
+    if attributes.verb == "create" && allows_first_attempts(api) {
+        barrier.first_attempt = FirstAttempt::begin(&*api.store, &api.first_attempts, attributes, &request);
+    }
     let sender = authentication::authenticate(api, &mut request, &mut barrier).await;
     let sender = sender.and_then(|sender| sender.map_or_else(|| anonymous(api, path, attributes), Ok));
     api.metrics.access.authentication(sender.is_ok());
@@ -120,7 +122,7 @@ impl Filters<'_> {
                 let mut first = Request::from_parts(head.clone(), body.clone().into());
                 first.extensions_mut().insert(attempt.clone());
                 let answer = route(identity.clone(), first).await;
-                if attempt.end(self.api) {
+                if attempt.end(&self.api.first_attempts) {
                     self.api.metrics.access.authorization(true);
                     return answer;
                 }
@@ -156,6 +158,14 @@ impl Filters<'_> {
     async fn is_allowed_unconfirmed(&self, identity: &Identity) -> bool {
         authorization::chain::authorize(self.api, identity, self.attributes, self.barrier.deadline).await.allowed
     }
+}
+
+/// Whether an attempt in vain would leave no trace, and this member is unlikely to be cut off.
+fn allows_first_attempts(api: &Api) -> bool {
+    api.config.access.audit.is_none()
+        && !api.config.admission_settings.has_side_effects()
+        && (api.config.all_know_premises)()
+        && is_recent(api)
 }
 
 /// What a request's head takes in memory. Selectors are kept as text and parsed, in tokens of some tens of bytes.

@@ -9,14 +9,14 @@ use axum::body::HttpBody;
 use axum::extract::Request;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use raft_state::store::Store;
 use raft_state::{Command, Entry, Policies, Premise, Refusal, Revision};
 use tokio::time::Instant;
 
 use crate::authorization::Attributes;
-use crate::authorization::read_barrier::is_recent;
 use crate::request::query::query_of;
 use crate::storage::write::WriteError;
-use crate::{Api, Identity, Status};
+use crate::{Identity, Status};
 
 /// What tenants create in numbers, by group and plural; all have version `v1`. Nothing is allocated for these, and they are stored.
 const RESOURCES: [(&str, &str); 6] =
@@ -47,7 +47,12 @@ pub(crate) struct FirstAttempt {
 
 impl FirstAttempt {
     /// `None` for a request that passes the barrier as any other. To be called before anything is looked up for it.
-    pub(super) fn begin(api: &Api, attributes: Attributes<'_>, request: &Request) -> Option<Self> {
+    pub(super) fn begin(
+        store: &dyn Store,
+        pauses: &Pauses,
+        attributes: Attributes<'_>,
+        request: &Request,
+    ) -> Option<Self> {
         let Attributes { verb: "create", group, version: "v1", plural, subresource: "", name: "", .. } = attributes
         else {
             return None;
@@ -56,15 +61,11 @@ impl FirstAttempt {
         let is_suitable = request.extensions().get::<Identity>().is_none_or(is_tenant)
             && request.body().size_hint().upper().is_some_and(|bytes| bytes <= BODY_BYTES_MAX)
             && !query_of(request).contains("dryRun")
-            && api.config.access.audit.is_none()
-            && !api.config.admission_settings.has_side_effects()
-            && (api.config.all_know_premises)()
-            && is_recent(api)
-            && api.first_attempts.0.lock()[row].is_none_or(|failed| failed.elapsed() >= PAUSE);
+            && pauses.0.lock()[row].is_none_or(|failed| failed.elapsed() >= PAUSE);
         let (versions, is_given_up, is_final) = (Vec::new(), false.into(), false.into());
         is_suitable.then(|| Self {
             row,
-            policies: api.store.snapshot().policies(),
+            policies: store.snapshot().policies(),
             versions,
             token: None,
             is_given_up,
@@ -89,12 +90,12 @@ impl FirstAttempt {
     /// Has `commit` propose a command with the premise.
     pub(crate) async fn commit<F: Future<Output = Result<Revision, WriteError>>>(
         &self,
-        api: &Api,
+        store: &dyn Store,
         command: Command,
         commit: impl FnOnce(Command) -> F,
     ) -> Result<Revision, WriteError> {
         // Each look-up has taken a snapshot of its own.
-        if self.is_given_up.load(Ordering::Relaxed) || api.store.snapshot().policies() != self.policies {
+        if self.is_given_up.load(Ordering::Relaxed) || store.snapshot().policies() != self.policies {
             return Err(WriteError::Final(self.give_up()));
         }
         self.is_final.store(true, Ordering::Relaxed);
@@ -106,10 +107,10 @@ impl FirstAttempt {
     }
 
     /// Whether the answer is that of the request. Otherwise nothing was written.
-    pub(super) fn end(&self, api: &Api) -> bool {
+    pub(super) fn end(&self, pauses: &Pauses) -> bool {
         let is_final = self.is_final.load(Ordering::Relaxed);
         if !is_final {
-            api.first_attempts.0.lock()[self.row] = Some(Instant::now());
+            pauses.0.lock()[self.row] = Some(Instant::now());
         }
         is_final
     }

@@ -46,7 +46,7 @@ pub(crate) async fn commit_for(
 ) -> Result<Revision, WriteError> {
     let commit = |command| commit(&*api.store, api.attributed(command, authors), context.deadline);
     match &context.first_attempt {
-        Some(attempt) => attempt.commit(api, command, commit).await,
+        Some(attempt) => attempt.commit(&*api.store, command, commit).await,
         None => commit(command).await,
     }
 }

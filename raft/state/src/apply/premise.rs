@@ -8,7 +8,7 @@ use planted_bugs::planted;
 use serde::{Deserialize, Serialize};
 
 use crate::charge::{QUOTAS, Usage};
-use crate::{Entry, Revision, Snapshot};
+use crate::{Entry, Revision};
 
 /// The prefixes of policies: the objects by which rights are given, and writes admitted.
 const POLICIES: [&[u8]; 8] = [
@@ -65,9 +65,10 @@ impl Premise {
         Self { policies: policies.digest, versions }
     }
 
-    pub(super) fn holds(&self, live: &Snapshot) -> bool {
-        let is_live = |(key, at): &(Bytes, Revision)| live.get(key).is_some_and(|entry| entry.mod_revision == *at);
-        (self.policies == live.policies().digest || planted!(PoliciesNotCompared)) && self.versions.iter().all(is_live)
+    /// Whether it holds in a state with these policies, and these mod revisions of keys.
+    pub(crate) fn holds(&self, policies: Policies, revision_of: impl Fn(&[u8]) -> Option<Revision>) -> bool {
+        let is_live = |(key, at): &(Bytes, Revision)| revision_of(key) == Some(*at);
+        (self.policies == policies.digest || planted!(PoliciesNotCompared)) && self.versions.iter().all(is_live)
     }
 }
 
@@ -76,6 +77,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+    use crate::Snapshot;
     use crate::entry::tests::object;
 
     const BINDING: &str = "/registry/rbac.authorization.k8s.io/rolebindings/n/b";
@@ -107,7 +109,7 @@ mod tests {
                 Some((hard, used)) => after.put(version(key, hard, used, 3)),
                 None => after.remove(key.as_bytes()),
             }
-            assert_eq!(premise.holds(&after), holds, "{what}");
+            assert_eq!(after.upholds(&premise), holds, "{what}");
             let loaded = Snapshot::of(3, after.range(b"", None).cloned());
             assert_eq!(loaded.policies().digest, after.policies().digest, "{what}");
         }
@@ -118,6 +120,6 @@ mod tests {
         let (before, mut after) = (Snapshot::default(), Snapshot::default());
         after.put(version(BINDING, 0, 0, 2));
         after.remove(BINDING.as_bytes());
-        assert!(Premise::new(before.policies(), Vec::new()).holds(&after) && before.policies() != after.policies());
+        assert!(after.upholds(&Premise::new(before.policies(), Vec::new())) && before.policies() != after.policies());
     }
 }
