@@ -1,6 +1,6 @@
 //! The [worker](crate::threads::worker) that writes this member's log.
 //!
-//! So the Raft core never waits for the database to make room, and a vote never overtakes an append. Writes that arrive
+//! So the Raft core goes on while the database makes room, and a vote never overtakes an append. Writes that arrive
 //! during a sync share the next one.
 
 use std::io;

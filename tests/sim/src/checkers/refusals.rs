@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use raft_state::{Action, CommandId, Event, Expect, ObjectCommand, Outcome, Refusal, Revision};
+use raft_state::{Action, Command, CommandId, Event, Expect, ObjectCommand, Outcome, Refusal, Revision};
 
 use super::checker::{Checker, CommittedEntry, charges};
 
@@ -42,7 +42,11 @@ impl Checker for Refusals {
                 self.record(event);
             }
             let is_by_quota = matches!(outcome, Outcome::Refused(Refusal::Conflict { .. } | Refusal::NotFound));
-            if !writes.is_empty() && (charges.is_empty() || !is_by_quota) {
+            let is_by_premise = matches!(
+                (&stamped.command, outcome),
+                (Command::Premised(..), Outcome::Refused(Refusal::FALSE_PREMISE))
+            );
+            if !writes.is_empty() && !is_by_premise && (charges.is_empty() || !is_by_quota) {
                 self.check(writes, outcome, violations);
             }
             let revision = match outcome {
@@ -73,10 +77,7 @@ impl Refusals {
 
     fn check(&self, writes: &[ObjectCommand], outcome: &Outcome, violations: &mut Vec<String>) {
         let expected = writes.iter().find_map(|write| self.expected(write));
-        let stale = matches!(
-            outcome,
-            Outcome::Refused(Refusal::StaleEpoch { .. } | Refusal::FALSE_PREMISE | Refusal::OutcomeUnknown)
-        );
+        let stale = matches!(outcome, Outcome::Refused(Refusal::StaleEpoch { .. } | Refusal::OutcomeUnknown));
         let fits = match (&expected, outcome) {
             (None, Outcome::Done { .. }) => true,
             (Some(expected), Outcome::Refused(refusal)) => expected == refusal || stale,
