@@ -19,7 +19,7 @@ use crate::certificates::revocations::Revocations;
 use crate::config::NodeConfig;
 use crate::context::Context;
 use crate::data_folder::{self, OpenedData, SharedParts};
-use crate::election::fast_failover::VoteLock;
+use crate::election::fast_failover::Rivals;
 use crate::environment::Hooks;
 use crate::environment::simulation::RandomSource;
 use crate::leader::LeaderView;
@@ -301,7 +301,7 @@ fn run(
         watches_ended: watch::Sender::new(false),
         threads: Mutex::new(None),
     });
-    let vote_lock = VoteLock::default();
+    let rivals = Arc::<Rivals>::default();
     let handlers = PeerHandlers {
         append: AppendContext {
             raft: context.raft.clone(),
@@ -310,7 +310,7 @@ fn run(
             broken,
             disk_space: responder.disk_space.clone(),
         },
-        vote_lock: vote_lock.clone(),
+        rivals: rivals.clone(),
         batch,
         manager_window: node.manager_window.clone(),
         read_index: read_index.clone(),
@@ -343,7 +343,7 @@ fn run(
     propose::start(&context, router, queued, responder.levels.clone());
     maintenance::start(&context, maintained, responder, store.clone());
     tokio::spawn(confirmer.run(pending_reads));
-    election::start(&context, pending_writes, broken_streams, vote_lock, pause_request);
+    election::start(&context, pending_writes, broken_streams, rivals, pause_request);
     peer::start(&context.peers, &context.status);
     members::start(&context, &node.admin, first_members, is_removed, node.closing.subscribe());
     leases::start(&context, store, node.boot_id(), read_index, lease_requests);

@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicBool;
 use tokio::sync::mpsc;
 
 use crate::context::Context;
-use crate::election::fast_failover::{FastFailover, VoteLock};
+use crate::election::fast_failover::{FastFailover, Rivals};
 use crate::election::watchdog::Watchdog;
 use crate::log::pending_writes::PendingWrites;
 
@@ -28,7 +28,7 @@ pub(crate) fn start(
     context: &Context,
     pending_writes: Arc<PendingWrites>,
     broken_streams: mpsc::UnboundedReceiver<u64>,
-    vote_lock: VoteLock,
+    rivals: Arc<Rivals>,
     pause_request: Arc<AtomicBool>,
 ) {
     let Context { config, raft, peers, leader, leader_contact, status, exit, .. } = context.clone();
@@ -38,7 +38,7 @@ pub(crate) fn start(
         peers: peers.clone(),
         leader,
         leader_contact: leader_contact.clone(),
-        vote_lock,
+        rivals,
     };
     tokio::spawn(failover.run(broken_streams));
     let (timing, status_of_watchdog) = (config.timing, status.clone());

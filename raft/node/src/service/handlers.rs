@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::election::fast_failover::VoteLock;
+use crate::election::fast_failover::Rivals;
 use crate::leases::request::LeaseQueue;
 use crate::maintenance::consistency_check::HashResponder;
 use crate::members::admin::{AdminClient, AdminError};
@@ -34,7 +34,7 @@ use crate::service::read_index::ReadIndexHandler;
 /// Answers the requests of other members.
 pub(crate) struct PeerHandlers {
     pub(crate) append: AppendContext,
-    pub(crate) vote_lock: VoteLock,
+    pub(crate) rivals: Arc<Rivals>,
     /// Where forwarded proposals go.
     pub(crate) batch: mpsc::UnboundedSender<QueuedProposal>,
     pub(crate) manager_window: Arc<ManagerWindow>,
@@ -76,7 +76,7 @@ impl PeerHandlers {
     pub(crate) async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
         let from = self.sender(&request, request.get_ref().header.as_ref())?;
         let request = request.into_inner();
-        let _voting = self.vote_lock.lock().await;
+        let _voting = self.rivals.vote_lock.lock().await;
         let answer = self.raft().vote(convert::vote_request_from_pb(&request)?).await.map_err(unavailable)?;
         Ok(Response::new(convert::vote_response_to_pb(&answer, self.headers().to(from))))
     }
@@ -86,8 +86,9 @@ impl PeerHandlers {
         request: Request<pb::VoteRequest>,
     ) -> Result<Response<pb::VoteResponse>, Status> {
         let from = self.sender(&request, request.get_ref().header.as_ref())?;
-        let request = request.into_inner();
-        let answer = self.raft().pre_vote(convert::vote_request_from_pb(&request)?).await.map_err(unavailable)?;
+        let request = convert::vote_request_from_pb(request.get_ref())?;
+        let answer = self.raft().pre_vote(request.clone()).await.map_err(unavailable)?;
+        self.rivals.note_pre_vote(&request, &answer);
         Ok(Response::new(convert::vote_response_to_pb(&answer, self.headers().to(from))))
     }
 
