@@ -51,7 +51,8 @@ impl Rivals {
     }
 
     /// Waits for this member's turn to stand in place of the leader of `vote`. One of two survivors stands as soon as the other has
-    /// shown a shorter log: nobody else can win, and the other knows of the death. Among more, several would stand at once.
+    /// shown a shorter log, for nobody else can win. Among more, several would stand at once. A pre-vote from long before the death
+    /// counts too, once: both survivors may then stand together.
     async fn wait_for_turn(&self, vote: Vote, voters: usize, pause: Duration) {
         let mut outdated = self.outdated.subscribe();
         let is_only_candidate = outdated.wait_for(|own| voters == 3 && *own == Some(vote));
