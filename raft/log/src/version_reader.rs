@@ -12,7 +12,7 @@ use rocksdb::properties::LIVE_SST_FILES_SIZE;
 use rustix::fs::{Advice, fadvise};
 
 use crate::Error;
-use crate::prefault::Prefault;
+use crate::prefault::{INTERVAL_BYTES, Prefault};
 use crate::scan::uncached_reads;
 use crate::state_format::{VERSIONS, family, parse_version_key, read_version, version_key};
 
@@ -30,7 +30,7 @@ const PREFAULT_BYTES_MIN: u64 = 64 << 20;
 
 /// A reader hands over so many bytes at a time, and is so many batches ahead at most. Each batch wakes the thread that builds the maps.
 const BATCH_BYTES: usize = 1 << 20;
-const BATCHES_AHEAD: usize = 8;
+const BATCHES_AHEAD: usize = 32;
 
 /// The versions from a revision up to the next stretch, and about where they are stored.
 struct Stretch {
@@ -158,11 +158,14 @@ impl Reader<'_> {
                         return Err(Error::Damaged { what: "the state", detail });
                     }
                 });
+                let is_prefault_due = bytes % INTERVAL_BYTES + stored.len() >= INTERVAL_BYTES;
+                if is_prefault_due
+                    && let (Some(prefault), Some(Version::Put(entry))) = (&mut *prefault, versions.last())
+                {
+                    prefault.after(&entry.value());
+                }
                 bytes += stored.len();
                 rows.next();
-            }
-            if let (Some(prefault), Some(Version::Put(entry))) = (&mut *prefault, versions.last()) {
-                prefault.after(&entry.value());
             }
             rows.status()?;
             Ok((versions, !rows.valid()))
