@@ -85,14 +85,15 @@ impl CpuPressure {
 }
 
 /// The threads of this machine that could run.
-pub(crate) struct RunQueues {
+pub struct RunQueues {
     /// `/proc/loadavg`, opened once.
     loadavg: Option<File>,
     processors: usize,
 }
 
 impl RunQueues {
-    pub(crate) fn open() -> Self {
+    /// Opens the kernel's count of them.
+    pub fn open() -> Self {
         // In some containers a program answers for this file, and Raft's thread must not wait for one.
         let is_kernels = |file: &File| fstatfs(file).is_ok_and(|system| system.f_type == PROC_SUPER_MAGIC);
         let loadavg = if is_simulated() { None } else { File::open("/proc/loadavg").ok().filter(is_kernels) };
@@ -106,7 +107,7 @@ impl RunQueues {
     }
 
     /// Whether all processors would stay busy if this thread slept. True where the kernel does not say.
-    pub(crate) fn fill_all_processors(&self) -> bool {
+    pub fn fill_all_processors(&self) -> bool {
         self.runnable().is_none_or(|threads| threads > self.processors)
     }
 

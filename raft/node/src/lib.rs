@@ -68,6 +68,7 @@ pub use certificates::certificate::{Certificate, MASTERS_GROUP, PEER_NAME, REPLI
 pub use certificates::guard::{Guarded, Validity};
 pub use certificates::revocations::Revocations;
 pub use config::{Autopilot, Compaction, Limits, NodeConfig, PeerTls, Scrub, Timing};
+pub use cpu_pressure::RunQueues;
 pub use environment::Hooks;
 pub use exit::Exit;
 pub use feature_level::{FEATURE_LEVEL, Feature, FeatureLevels};

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use super::bootstrap_controller::BootstrapController;
 use super::completion::Completion;
 use super::executor::Executor;
-use super::informer::Informer;
+use super::informer::{Caches, Informer};
 use super::scheduling::Scheduling;
 use super::{Options, claim_repair, plan_execution};
 
@@ -45,10 +45,10 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
     if snapshot.epoch() != epoch {
         return "another member opened a newer epoch";
     }
-    if !informer.catch_up(&options.store, snapshot.revision()).await {
+    if !informer.catch_up(options, snapshot.revision()).await {
         informer = Informer::new(options);
     }
-    let Informer { mut view, scheduler, cursor: Some(mut cursor), .. } = informer else {
+    let Informer { caches: Caches { mut view, scheduler, .. }, cursor: Some(mut cursor) } = informer else {
         return "the snapshot was compacted";
     };
     view.node_settings = options.nodes;

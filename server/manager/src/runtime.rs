@@ -20,6 +20,11 @@ pub trait Runtime: Send + Sync + 'static {
     /// The steady clock, for deadlines and timers.
     fn now(&self) -> Instant;
 
+    /// Whether a processor would be idle if this thread slept.
+    fn has_idle_processor(&self) -> bool {
+        true
+    }
+
     /// The `status.certificate` for a CertificateSigningRequest, valid between two times in seconds since the Unix epoch.
     fn sign(&self, _request: &Value, _validity_s: Range<i64>) -> Result<String, String> {
         Err("there is no certificate authority".to_owned())

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use api_json::Value;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use raft_node::RunQueues;
 use raft_state::store::BoxFuture;
 use server_manager::{Options, Runtime};
 use tokio::sync::watch;
@@ -42,6 +43,8 @@ pub async fn run(options: Options, mut ca: CaWatch, mut stop: watch::Receiver<bo
 pub struct TokioRuntime {
     /// Signs certificates.
     pub ca: CaWatch,
+    /// Tell whether a processor is idle.
+    pub run_queues: RunQueues,
 }
 
 impl Runtime for TokioRuntime {
@@ -59,6 +62,10 @@ impl Runtime for TokioRuntime {
 
     fn now(&self) -> Instant {
         Instant::now()
+    }
+
+    fn has_idle_processor(&self) -> bool {
+        !self.run_queues.fill_all_processors()
     }
 
     fn sign(&self, request: &Value, validity_s: Range<i64>) -> Result<String, String> {

@@ -193,7 +193,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let router =
         router.merge(tunnels.router()).merge(trireme_grpc::objects_router(api.clone())).merge(api.clone().router());
     let router = middleware::refuse_cross_site(router);
-    let (runtime, boot_id) = (Arc::new(TokioRuntime { ca }), node.boot_id());
+    let (runtime, boot_id) = (Arc::new(TokioRuntime { ca, run_queues: raft_node::RunQueues::open() }), node.boot_id());
     let manager =
         Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, controllers, nodes, scheduler, metrics });
     Ok(ApiPort { router, status, dialer, backup_source, backup_status, node_monitor, manager })
