@@ -26,7 +26,7 @@ const AT_ONCE: u64 = 100;
 const STARTS: usize = 3;
 /// How long the writes are measured without another operation.
 const STEADY: Duration = Duration::from_secs(10);
-/// How long a watcher may take to receive the last events, and a killed member to end.
+/// How long a watcher or a member may take to receive the last events, and a killed member to end.
 const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
 fn key(number: u64) -> Bytes {
@@ -42,6 +42,8 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     let begun = Instant::now();
     fill(&store, keys).await?;
     println!("filled in {:.1} s, {AT_ONCE} puts a transaction", begun.elapsed().as_secs_f64());
+    await_all_members(&store).await?;
+    println!("all members have the keys after {:.1} s", begun.elapsed().as_secs_f64());
     memory(&cluster, "memory of the members after that")?;
     let writers = store.connect(Members::Leader, 8).await?;
     let put = move |number: u64| pb::PutRequest {
@@ -178,6 +180,23 @@ async fn fill(store: &MeasuredStore, keys: u64) -> Result<()> {
     });
     for writer in writers.collect::<Vec<_>>() {
         writer.await??;
+    }
+    Ok(())
+}
+
+/// Writes need only two members. A start of the third would otherwise include all that it has yet to receive.
+async fn await_all_members(store: &MeasuredStore) -> Result<()> {
+    let (get, mut tick) = (
+        framed(&pb::RangeRequest { key: key(0), ..Default::default() }),
+        tokio::time::interval(Duration::from_millis(100)),
+    );
+    for member in store.connect(Members::All, MEMBERS.len()).await? {
+        let read = async {
+            while member.raw("/etcdserverpb.KV/Range", get.clone()).await.is_err() {
+                tick.tick().await;
+            }
+        };
+        tokio::time::timeout(WAIT_LIMIT, read).await.context("a member does not catch up")?;
     }
     Ok(())
 }
