@@ -61,6 +61,10 @@ impl DirectReads {
         let mut requests = self.requests.lock().await;
         // For a read that is alone, this would only wake another thread.
         if self.was_shared.load(Ordering::Relaxed) {
+            // A crowd comes in one by one when its own program waits for this processor. Where none waits, this returns at once.
+            if confirmer.has_crowd() {
+                std::thread::yield_now();
+            }
             for _ in 0..YIELDS {
                 tokio::task::yield_now().await;
             }

@@ -17,5 +17,14 @@ pub(crate) fn confirmer(context: &Context, writes: Arc<PendingWrites>) -> ReadIn
     let timeout = context.attempt_timeout();
     let Context { raft, peers, leader, metrics, .. } = context.clone();
     let standings = Standings::new(raft.clone(), writes);
-    ReadIndexConfirmer { raft, standings, peers, leader, metrics, timeout, is_quiet: Arc::default() }
+    ReadIndexConfirmer {
+        raft,
+        standings,
+        peers,
+        leader,
+        metrics,
+        timeout,
+        is_quiet: Arc::default(),
+        last_crowd: Arc::default(),
+    }
 }

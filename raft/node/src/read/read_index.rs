@@ -9,6 +9,7 @@ use api_proto::peer as pb;
 use futures::FutureExt;
 use openraft::ReadPolicy;
 use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
 use planted_bugs::planted;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -38,6 +39,9 @@ const PACING: PacingPolicy = PacingPolicy { interval_for_each: Duration::from_mi
 
 /// Larger rounds run on Raft's thread, which paces them.
 pub(super) const DIRECT_READS_MAX: usize = PACING.callers_min / 2;
+
+/// For so long a round that is large enough to be paced shows that this member has a crowd of readers.
+const CROWD_LASTS: Duration = Duration::from_secs(1);
 
 /// A read that waits for its index.
 pub(crate) struct PendingRead {
@@ -90,6 +94,8 @@ pub(crate) struct ReadIndexConfirmer {
     pub(crate) timeout: Duration,
     /// Whether the last round had at most [`DIRECT_READS_MAX`] reads, and took less than half of [`PARTNER_WAIT`].
     pub(crate) is_quiet: Arc<AtomicBool>,
+    /// When the last round began that was large enough to be paced.
+    pub(crate) last_crowd: Arc<Mutex<Option<Instant>>>,
 }
 
 /// Requests to the leader, or as the leader to a partner. Their stream stays open.
@@ -207,6 +213,14 @@ impl ReadIndexConfirmer {
     pub(crate) fn record_round(&self, started: Instant, reads: usize) {
         self.metrics.read_index_us.record_elapsed(started);
         self.metrics.batch_reads.record(reads as u64);
+        if reads >= PACING.callers_min {
+            *self.last_crowd.lock() = Some(started);
+        }
+    }
+
+    /// Whether so many read here that a few milliseconds more for a round leave no processor idle.
+    pub(crate) fn has_crowd(&self) -> bool {
+        self.last_crowd.lock().is_some_and(|seen| seen.elapsed() < CROWD_LASTS)
     }
 
     /// As the leader: one partner confirms, or where there is none, or it is slow, any quorum.
