@@ -1,6 +1,7 @@
 //! Reads all versions of the state at a start. Several threads read, check and decode stretches of revisions in turns, and the caller
 //! builds the maps.
 
+use std::borrow::Cow;
 use std::fs::File;
 use std::num::NonZeroU64;
 use std::path::PathBuf;
@@ -161,8 +162,10 @@ impl Reader<'_> {
                 let is_prefault_due = bytes % INTERVAL_BYTES + stored.len() >= INTERVAL_BYTES;
                 if is_prefault_due
                     && let (Some(prefault), Some(Version::Put(entry))) = (&mut *prefault, versions.last())
+                    // A value that shares its bytes is put together in a block that says nothing of the heap's end.
+                    && let Cow::Borrowed(value) = entry.value()
                 {
-                    prefault.after(&entry.value());
+                    prefault.after(value);
                 }
                 bytes += stored.len();
                 rows.next();

@@ -96,8 +96,6 @@ impl Entry {
         keyring: &dyn Keyring,
     ) -> Option<Self> {
         let revision = at.revision;
-        // Before the copy: the hasher reads what it has just written, which would wait for the copy's cache misses.
-        let digest = record.digest(revision)?;
         let (value, layout) = match record.payload.as_ref()? {
             Payload::Opaque(bytes) => (StoredValue::Whole(bytes[..].into()), Layout::OPAQUE),
             Payload::Object { json, splice_at } => {
@@ -117,7 +115,7 @@ impl Entry {
             version: record.version,
             lease: record.lease,
             layout,
-            digest,
+            digest: record.digest(revision)?,
             forms: OnceBox::new(),
         })
     }
