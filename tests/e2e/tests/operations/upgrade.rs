@@ -22,6 +22,8 @@ const WRITERS: usize = 4;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// This build's `raft_node::FEATURE_LEVEL`.
 const LEVEL: u64 = 9;
+/// Builds keep the history of objects from this level on.
+const HISTORY_LEVEL: u64 = 7;
 
 /// A client that reconnects after GOAWAY, as HTTP clients do, and retries requests that the old connection did not accept, or
 /// may not have accepted.
@@ -165,14 +167,22 @@ async fn wait_for_history(cluster: &Cluster, lowest: u64) -> Result<u64> {
     }
 }
 
+/// The store's current revision.
+async fn revision(cluster: &Cluster) -> Result<u64> {
+    let list = cluster.client(0).await?.get(&format!("{CONFIG_MAPS}?limit=1")).await?.success()?;
+    Ok(list["metadata"]["resourceVersion"].as_str().context("a resourceVersion")?.parse()?)
+}
+
 /// The objects of the load at a past revision. None is ever deleted, so they are those created up to then.
 async fn check_past(cluster: &Cluster, revision: u64) -> Result<()> {
-    let client = cluster.client(0).await?;
-    let past = client.get(&format!("/trireme/at/{revision}{CONFIG_MAPS}")).await?.success()?;
-    let mut expected = client.get(CONFIG_MAPS).await?.success()?["items"].take();
+    let mut expected = cluster.client(0).await?.get(CONFIG_MAPS).await?.success()?["items"].take();
     let written_at = |item: &Value| item["metadata"]["resourceVersion"].as_str()?.parse::<u64>().ok();
     expected.as_array_mut().context("items")?.retain(|item| written_at(item) <= Some(revision));
-    ensure!(past["items"] == expected, "the list at revision {revision} is not what was");
+    for index in 0..cluster.masters() {
+        let past =
+            cluster.client(index).await?.get(&format!("/trireme/at/{revision}{CONFIG_MAPS}")).await?.success()?;
+        ensure!(past["items"] == expected, "master {index} has another list at revision {revision}");
+    }
     Ok(())
 }
 
@@ -216,6 +226,8 @@ async fn upgrade_and_downgrade(previous: &Build) -> Result<()> {
     load.wait_for_writes(50).await?;
     check_past(&cluster, history_begins + 20).await?;
 
+    let before_downgrade = revision(&cluster).await?;
+
     // Downgrade: first the cluster's level goes down, so that no newer formats are written, then builds are replaced.
     let kept_low = (leader + 1) % 3;
     let name = |index: usize| format!("m{}", index + 1);
@@ -232,15 +244,25 @@ async fn upgrade_and_downgrade(previous: &Build) -> Result<()> {
     let downgraded = name((kept_low + 1) % 3);
     cluster.local_by(&binary(), &[], &["stop", &downgraded])?;
     cluster.local_by(&previous.binary, &previous.variables, &["start", &downgraded])?;
-    load.wait_for_writes(100).await?;
+    load.wait_for_writes(50).await?;
+    let while_downgraded = revision(&cluster).await?;
+    load.wait_for_writes(50).await?;
 
     let counts = load.end().await?;
-    // Forward again: the master that went back has a gap in its history, so all drop what lies before.
     for name in [downgraded, name(kept_low)] {
         cluster.local_by(&binary(), &[], &["stop", &name])?;
         cluster.local_by(&binary(), &[], &["start", &name])?;
     }
-    check_past(&cluster, wait_for_history(&cluster, history_begins + 1).await?).await?;
+    wait_for_level(&cluster, LEVEL).await?;
+    if previous_level < HISTORY_LEVEL {
+        // The master that went back has a gap in its history, so all drop what lies before.
+        check_past(&cluster, wait_for_history(&cluster, history_begins + 1).await?).await?;
+    } else {
+        let begins = wait_for_history(&cluster, 1).await?;
+        ensure!(begins == history_begins, "the history began at {history_begins}, and now begins at {begins}");
+        check_past(&cluster, before_downgrade).await?;
+        check_past(&cluster, while_downgraded).await?;
+    }
     let listed = cluster.client(kept_low).await?.get(CONFIG_MAPS).await?.success()?;
     let found = listed["items"].as_array().context("items")?;
     let ours = found.iter().filter(|item| item["metadata"]["name"].as_str().is_some_and(|name| name.starts_with('w')));
