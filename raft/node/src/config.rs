@@ -69,6 +69,7 @@ impl NodeConfig {
         if self.peer_listen.port() == 0 {
             return Err("the peer port must be known to the others, so it cannot be 0".to_owned());
         }
+        self.timing.check()?;
         if self.cluster_id.is_empty() {
             return Err("the cluster has no id".to_owned());
         }
@@ -105,20 +106,16 @@ impl NodeConfig {
     /// The configuration of openraft.
     pub(crate) fn raft(&self) -> Result<openraft::Config, String> {
         let ms = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
-        let Timing { heartbeat, election_min, election_max, .. } = self.timing;
+        let lease = self.timing.write_lease();
         openraft::Config {
             cluster_name: self.cluster_id.clone(),
-            heartbeat_interval: ms(heartbeat),
-            election_timeout_min: ms(election_min),
-            election_timeout_max: ms(election_max),
-            // `election/heartbeats.rs` sends them.
-            enable_heartbeat: false,
+            heartbeat_interval: ms(self.timing.heartbeat),
+            // `election/timer.rs` starts elections. These limit only a transfer of leadership, and writes without a quorum.
+            election_timeout_min: ms(lease) - 1,
+            election_timeout_max: ms(lease),
+            enable_elect: false,
             enable_pre_vote: Some(true),
-            // openraft would silence a leader whose quorum answers a little late, and so have it replaced.
-            // `FailureDetector` waits longer.
-            quorum_loss_probe_interval: None,
-            // A restarted leader would lead on in its old term, and number entries again that had reached others but
-            // not its own disk. It would also confirm reads at a commit index that is too low (`read/pair.rs`).
+            // A restarted leader would stand without a pre-vote, and depose its successor.
             enable_leader_restore: Some(false),
             // `maintenance/snapshot_policy.rs` makes snapshots and purges the log, by bytes.
             snapshot_policy: SnapshotPolicy::Never,
@@ -148,38 +145,49 @@ pub struct PeerTls {
     pub key_pem: String,
 }
 
-/// The timeouts of Raft. A follower stands for election `election_max + random(election_min..election_max)` after it
-/// last heard its leader: with the defaults after 270–300 ms, and after 330–345 ms when that leader was at rest.
+/// The settings of heartbeats and elections. `timeouts.rs` derives the timeouts in force from them.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    /// Interval between heartbeats, unless the leader is at rest.
+    /// Interval between heartbeats.
     pub heartbeat: Duration,
-    /// Shortest election timeout; also how long one round of votes, or a leadership transfer, may take: a round trip of
-    /// 60 ms and the time of the disk fit in twice.
-    pub election_min: Duration,
-    /// Longest election timeout; also the leader's quorum lease.
-    pub election_max: Duration,
-    /// A leader whose disk does not finish a write for so long hands leadership over.
+    /// How long a leader may be silent; `None` to follow the measured round trips.
+    pub election: Option<Duration>,
+    /// Leadership moves to the healthy voter with the highest priority.
+    pub leader_priority: u32,
+    /// A leader whose disk does not finish a write for this long hands leadership to one with a faster disk.
     pub fsync_stall: Duration,
-    /// How long [`Node::shutdown`](crate::Node::shutdown) waits for another leader.
+    /// How long [`Node::shutdown`](crate::Node::shutdown) waits for another leader, beyond one election.
     pub handover: Duration,
 }
 
 impl Timing {
-    /// How much later than usual the next heartbeat of a leader at rest comes. An answer within the usual interval must
-    /// still renew the quorum lease, without which openraft refuses writes.
-    pub(crate) fn rest_delay(&self) -> Duration {
-        self.election_max.saturating_sub(self.heartbeat * 2).min(self.heartbeat * 3)
+    fn check(&self) -> Result<(), String> {
+        let Self { heartbeat, election, .. } = *self;
+        if !(Duration::from_millis(10)..=Duration::from_secs(1)).contains(&heartbeat) {
+            return Err(format!("the heartbeat interval must be between 10ms and 1s, not {heartbeat:?}"));
+        }
+        if election.is_some_and(|timeout| !(heartbeat * 3..=Duration::from_secs(60)).contains(&timeout)) {
+            return Err(format!("the election timeout must be between three heartbeats ({:?}) and 60s", heartbeat * 3));
+        }
+        Ok(())
+    }
+
+    /// How long after a quorum's last answer openraft accepts writes. It is fixed, so it must cover the slowest link.
+    pub(crate) fn write_lease(&self) -> Duration {
+        (self.election.unwrap_or(self.heartbeat * 4) * 2).max(Duration::from_secs(3))
     }
 }
 
 impl Default for Timing {
     fn default() -> Self {
         Self {
-            heartbeat: Duration::from_millis(30),
-            election_min: Duration::from_millis(120),
-            election_max: Duration::from_millis(150),
-            fsync_stall: Duration::from_secs(1),
+            // Four of them and an election fit in 0.4 s. Heartbeats are most of what an idle cluster costs.
+            heartbeat: Duration::from_millis(80),
+            election: None,
+            // Leaves room for priorities on both sides.
+            leader_priority: 100,
+            // Cheap disks stall for a second now and then, and the followers commit meanwhile.
+            fsync_stall: Duration::from_millis(1500),
             handover: Duration::from_secs(3),
         }
     }

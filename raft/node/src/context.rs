@@ -1,7 +1,6 @@
 //! The context that all tasks of a running member share.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use raft_state::store::StoreStatus;
 use tokio::sync::watch;
@@ -35,11 +34,5 @@ impl Context {
     /// This member's id.
     pub(crate) fn id(&self) -> u64 {
         self.peers.headers.id
-    }
-
-    /// The longest that one request to the leader, or one confirmation by a quorum, may take before it is tried again:
-    /// an election takes about as long, and then another member answers.
-    pub(crate) fn attempt_timeout(&self) -> Duration {
-        self.config.timing.election_max * 2
     }
 }

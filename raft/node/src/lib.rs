@@ -2,7 +2,7 @@
 //!
 //! [`Node`] implements [`raft_state::store::Store`] for the layers above. The Raft core, the peer port and their timers
 //! run on a runtime of their own, so that no load on the API delays a heartbeat. One thread writes the log, and another
-//! applies it; while writes come one by one, Raft's thread does both (`threads`).
+//! applies it (`threads`).
 //!
 //! Where things are:
 //! - `start` opens the data folder and starts every task; `node` is what the layers above see;
@@ -10,7 +10,7 @@
 //! - `peer`, `service`: the two sides of the peer protocol; `transport`: its connections;
 //! - `certificates`: which are revoked, and the end of their connections;
 //! - `propose`, `read`, `leases`: what clients ask for;
-//! - `election`, `members`: who leads, and who belongs;
+//! - `election`, `members`: who leads, and who belongs; `timeouts`: how long they wait;
 //! - `maintenance`, `repair`: upkeep, and what happens after damage;
 //! - `environment`: what the simulator replaces.
 //!
@@ -19,7 +19,7 @@
 //! - a command is applied at most once, however often and through however many leaders it was sent: its id is (boot id
 //!   of the member that took it, sequence number), and the state keeps the outcomes of ids that may still be in flight;
 //! - a linearizable read waits for an index that a quorum confirmed after the read began, never for a clock;
-//! - a leader that no quorum has answered within the lease refuses writes and reads, and says so in its status;
+//! - a member that has been without a quorum for seconds says so in its status;
 //! - a learner votes only when it has caught up; a removed id, or one whose data folder was emptied, never votes again;
 //! - every peer message has protocol version, cluster, sender and addressee, and is refused when one of them is wrong;
 //! - the sender of a peer message is the member that its certificate names, and the certificate is not revoked;
@@ -61,6 +61,7 @@ mod start;
 mod state;
 mod status;
 mod threads;
+mod timeouts;
 mod transport;
 mod types;
 
@@ -68,7 +69,6 @@ pub use certificates::certificate::{Certificate, MASTERS_GROUP, PEER_NAME, REPLI
 pub use certificates::guard::{Guarded, Validity};
 pub use certificates::revocations::Revocations;
 pub use config::{Autopilot, Compaction, Limits, NodeConfig, PeerTls, Scrub, Timing};
-pub use cpu_pressure::RunQueues;
 pub use environment::Hooks;
 pub use exit::Exit;
 pub use feature_level::{FEATURE_LEVEL, Feature, FeatureLevels};
@@ -82,5 +82,6 @@ pub use peer::headers::PROTOCOL_VERSION;
 pub use raft_status::{RaftStatus, Role};
 pub use start::StartError;
 
+pub use api_proto::peer::MemberTiming;
 pub use raft_log::Identity;
 pub use raft_state::Keyring;

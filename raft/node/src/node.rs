@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use api_proto::peer::MemberTiming;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use planted_bugs::planted;
@@ -32,22 +33,21 @@ use crate::metrics::{Metrics, increment};
 use crate::propose::manager_window::ManagerWindow;
 use crate::propose::router::ProposalQueue;
 use crate::raft_status::RaftStatus;
-use crate::read::direct_reads::DirectReads;
 use crate::read::read_index::ReadIndexQueue;
 use crate::shutdown::MemberThreads;
 use crate::state::applied::AppliedState;
 use crate::state::pending_proposals::PendingProposals;
 use crate::state::proposal;
 
-/// How long a stopping member waits for the outcomes of proposals that it has taken.
-const FINISH_PROPOSALS: Duration = Duration::from_millis(500);
+/// How long a stopping member waits for the outcomes of proposals that it has taken, beyond what links and disks need.
+const FINISH_PROPOSALS: Duration = Duration::from_millis(250);
 
 /// How long a stopping member waits for its threads: one may be in the midst of a write.
 const STOP_THREADS: Duration = Duration::from_secs(5);
 
 /// A member: its Raft core, its peer port, its log and its state.
 ///
-/// Its own threads run all of it but direct reads, so the methods may be called from any tokio runtime. Stop it with [`Node::shutdown`];
+/// Its own threads run all of it, so the methods may be called from any tokio runtime. Stop it with [`Node::shutdown`];
 /// a node that is merely dropped stops without handing leadership over.
 pub struct Node {
     pub(crate) cluster_id: String,
@@ -56,7 +56,6 @@ pub struct Node {
     pub(crate) proposals: ProposalQueue,
     pub(crate) manager_window: Arc<ManagerWindow>,
     pub(crate) read_index: ReadIndexQueue,
-    pub(crate) direct_reads: Arc<DirectReads>,
     pub(crate) leases: LeaseQueue,
     pub(crate) write_refusal: Arc<CurrentRefusal>,
     pub(crate) levels: Arc<FeatureLevels>,
@@ -211,6 +210,11 @@ impl Node {
         &self.context.metrics
     }
 
+    /// What this member has measured, and the timeouts in force.
+    pub fn timing(&self) -> MemberTiming {
+        self.context.peers.timeouts.to_pb()
+    }
+
     /// The state of the Raft core as text, for debugging.
     pub fn describe(&self) -> String {
         self.context.raft.metrics().borrow_watched().to_string()
@@ -287,9 +291,12 @@ impl Node {
     /// Hands leadership over if this member has it, and waits until the successor is seen (at most
     /// [`Timing::handover`](crate::Timing::handover)).
     pub async fn hand_over(&self) {
-        let Context { raft, config, mut status, .. } = self.context.clone();
+        let Context { raft, config, peers, mut status, .. } = self.context.clone();
+        peers.pause.decline_leadership();
+        // The successor first finishes its writes.
+        let election = peers.timeouts.round(0) + peers.timeouts.sync() * 2 + peers.timeouts.round_trip();
         let metrics = raft.metrics();
-        let deadline = tokio::time::Instant::now() + config.timing.handover;
+        let deadline = tokio::time::Instant::now() + election + config.timing.handover;
         let mut tried = BTreeSet::new();
         loop {
             let now = metrics.borrow_watched().clone();
@@ -305,7 +312,7 @@ impl Node {
             }
             // The transfer is one message without an answer: it has worked when another leader is seen.
             let seen = status.wait_for(|s| s.leader.is_some_and(|leader| leader != now.id));
-            let attempt = (tokio::time::Instant::now() + config.timing.election_max * 2).min(deadline);
+            let attempt = (tokio::time::Instant::now() + election).min(deadline);
             match tokio::time::timeout_at(attempt, seen).await {
                 Ok(_) => return,
                 Err(_) if tokio::time::Instant::now() < deadline => {}
@@ -319,7 +326,7 @@ impl Node {
 
     /// Waits a little for the outcomes of proposals that were taken, perhaps through the new leader.
     async fn finish_proposals(&self) {
-        let deadline = tokio::time::Instant::now() + FINISH_PROPOSALS;
+        let deadline = tokio::time::Instant::now() + FINISH_PROPOSALS + self.context.peers.timeouts.round(0);
         while !self.pending.waiting().is_empty() && tokio::time::Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
@@ -374,13 +381,7 @@ impl Node {
         match level {
             ReadLevel::Linearizable if planted!(StaleFollowerRead) => Ok(reader.snapshot()),
             ReadLevel::Linearizable => {
-                let index = async {
-                    match self.direct_reads.confirm().await {
-                        Some(index) => Ok(index),
-                        None => self.read_index.request(false).await,
-                    }
-                };
-                let index = self.within(deadline, index).await?;
+                let index = self.within(deadline, self.read_index.request(false)).await?;
                 let index = index.map_err(|_| ReadError::Stopping("the member is stopping".to_owned()))?;
                 self.wait_applied(deadline, |applied| applied.index >= index).await?;
                 Ok(reader.snapshot())

@@ -2,6 +2,7 @@
 
 use openraft::RaftState;
 use tokio::sync::oneshot;
+use tonic::Status;
 
 use crate::state::machine::StateMachine;
 use crate::types::TypeConfig;
@@ -18,4 +19,9 @@ pub(crate) async fn read_state<T: Send + 'static>(
     let (sender, answer) = oneshot::channel();
     raft.external_request(move |state| drop(sender.send(read(state)))).await.ok()?;
     answer.await.ok()
+}
+
+/// The status for a request that arrives while Raft stops.
+pub(crate) fn raft_stopped(error: impl std::fmt::Display) -> Status {
+    Status::unavailable(format!("this member is stopping: {error}"))
 }

@@ -12,14 +12,13 @@ use parking_lot::Mutex;
 use raft_log::Identity;
 use raft_state::store::{Store, StoreStatus};
 use tokio::net::TcpListener;
-use tokio::runtime::{self, Handle};
 use tokio::sync::{mpsc, watch};
 
 use crate::certificates::revocations::Revocations;
 use crate::config::NodeConfig;
 use crate::context::Context;
 use crate::data_folder::{self, OpenedData, SharedParts};
-use crate::election::fast_failover::Rivals;
+use crate::election::voter::Voter;
 use crate::environment::Hooks;
 use crate::environment::simulation::RandomSource;
 use crate::leader::LeaderView;
@@ -36,7 +35,6 @@ use crate::peer::headers::MessageHeaders;
 use crate::peer::network::{PeerNetworkFactory, SentSnapshotCheck};
 use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::raft::Raft;
-use crate::read::direct_reads::DirectReads;
 use crate::read::read_index::ReadIndexQueue;
 use crate::repair;
 use crate::repair::rebuild::{self, OpenError};
@@ -52,6 +50,7 @@ use crate::state::reader::StateReader;
 use crate::state::removed_ids::RemovedIds;
 use crate::status::StatusPublisher;
 use crate::threads::raft_thread::RaftThread;
+use crate::timeouts::Timeouts;
 use crate::{damage, election, leases, peer, propose, read};
 
 /// Why a member does not start.
@@ -128,25 +127,19 @@ impl Node {
 
     async fn start_threads(config: NodeConfig, hooks: Hooks) -> Result<Arc<Self>, StartError> {
         config.check().map_err(StartError::Config)?;
-        let callers = Handle::current().id();
         if hooks.environment.is_some() {
-            return assemble(config, hooks, callers).await.map(|(node, _)| node);
+            return assemble(config, hooks).await.map(|(node, _)| node);
         }
         let raft = RaftThread::start(&config.name)?;
-        let assembled = raft.handle().spawn(assemble(config, hooks, callers)).await;
+        let assembled = raft.handle().spawn(assemble(config, hooks)).await;
         let (node, resources) = assembled.map_err(|e| StartError::Raft(e.to_string())).flatten()?;
         *node.threads.lock() = Some(MemberThreads { raft, resources });
         Ok(node)
     }
 }
 
-/// Opens the data folder and the peer port, settles this member's identity, and starts Raft on them. `callers` is the
-/// runtime that starts the member.
-async fn assemble(
-    config: NodeConfig,
-    hooks: Hooks,
-    callers: runtime::Id,
-) -> Result<(Arc<Node>, HeldResources), StartError> {
+/// Opens the data folder and the peer port, settles this member's identity, and starts Raft on them.
+async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldResources), StartError> {
     let config = Arc::new(config);
     let revocations = Revocations::default();
     let listener = listen(&config, &hooks, &revocations).await?;
@@ -159,6 +152,7 @@ async fn assemble(
         hash_history: Arc::default(),
         hooks,
     };
+    let timeouts = Arc::new(Timeouts::new(config.timing, shared.pending_writes.clone()));
     let peers = |identity: &Identity| {
         let headers = MessageHeaders {
             cluster: identity.cluster.clone(),
@@ -170,7 +164,7 @@ async fn assemble(
         let configured = removal_check::configured_peers(&config).into_iter().map(|(_, address)| address);
         let addresses = AddressBook::new(&config.peer_address, configured);
         let Hooks { faults, environment, .. } = shared.hooks.clone();
-        Peers::new(headers, &config.tls, &config.timing, addresses, faults, environment)
+        Peers::new(headers, &config.tls, timeouts.clone(), addresses, faults, environment)
     };
     let opened = match data_folder::open(&config, &shared).await {
         Ok(data) => data.check_rollback(&config, peers).await,
@@ -187,7 +181,7 @@ async fn assemble(
         data.map_err(|error| StartError::of(&config, error))?;
     let (closing, closed) = watch::channel(false);
     let service = PeerService { cluster: identity.cluster.clone(), birth: identity.birth, handlers: Arc::default() };
-    listener.serve(service.clone(), closed, &config.timing);
+    listener.serve(service.clone(), closed, timeouts.clone());
     let asking = Identity { member: config.id, ..identity.clone() };
     let joined = join::settle(&config, identity, log_is_empty, &peers(&asking)).await;
     let joined = joined.map_err(|e| StartError::Data { folder: config.data_dir.clone(), reason: e.to_string() })?;
@@ -222,7 +216,7 @@ async fn assemble(
     let resources = HeldResources { reader: reader.clone(), applier: thread, peers: peers.clone(), lock };
     let core = Core { raft, peers, reader, applied, damage_reports, maintained };
     let port = PeerPort { service, closing, snapshot_receiver };
-    Ok((run(config, shared, core, port, joined, callers), resources))
+    Ok((run(config, shared, core, port, joined), resources))
 }
 
 /// Opens the peer port. Nothing is served on it yet.
@@ -256,14 +250,7 @@ struct PeerPort {
 }
 
 /// Starts Raft and every task of this member.
-fn run(
-    config: Arc<NodeConfig>,
-    shared: SharedParts,
-    core: Core,
-    port: PeerPort,
-    joined: JoinOutcome,
-    callers: runtime::Id,
-) -> Arc<Node> {
+fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort, joined: JoinOutcome) -> Arc<Node> {
     let Core { raft, peers, reader, applied, damage_reports, maintained } = core;
     let SharedParts { metrics, pending_writes, pending, removed_ids, hash_history, hooks, .. } = shared;
     let JoinOutcome { identity, first_members } = joined;
@@ -276,7 +263,7 @@ fn run(
 
     let responder = maintenance::responder(&context, hash_history, hooks.faults);
     let (read_index, pending_reads) = ReadIndexQueue::new();
-    let confirmer = read::confirmer(&context, pending_writes.clone());
+    let confirmer = read::confirmer(&context, pending_writes);
     let (leases, lease_requests) = LeaseQueue::new();
     let (broken, broken_streams) = mpsc::unbounded_channel();
     let (batch, queued) = mpsc::unbounded_channel();
@@ -289,7 +276,6 @@ fn run(
         proposals,
         manager_window: Arc::new(propose::manager_window::ManagerWindow::new()),
         read_index: read_index.clone(),
-        direct_reads: DirectReads::new(confirmer.clone(), callers),
         leases: leases.clone(),
         write_refusal: responder.write_refusal.clone(),
         levels: responder.levels.clone(),
@@ -301,21 +287,16 @@ fn run(
         watches_ended: watch::Sender::new(false),
         threads: Mutex::new(None),
     });
-    let rivals = Arc::<Rivals>::default();
+    let (notify, events) = mpsc::unbounded_channel();
+    let voter = Arc::new(Voter::new(context.clone(), notify));
     let handlers = PeerHandlers {
-        append: AppendContext {
-            raft: context.raft.clone(),
-            headers: context.peers.headers.clone(),
-            leader_contact: context.leader_contact.clone(),
-            broken,
-            disk_space: responder.disk_space.clone(),
-        },
-        rivals: rivals.clone(),
+        append: AppendContext { member: context.clone(), broken, disk_space: responder.disk_space.clone() },
+        voter: voter.clone(),
         batch,
         manager_window: node.manager_window.clone(),
         read_index: read_index.clone(),
         standings: confirmer.standings.clone(),
-        leases,
+        leases: leases.clone(),
         snapshots: port.snapshot_receiver,
         admin: node.admin.clone(),
         responder: responder.clone(),
@@ -325,7 +306,6 @@ fn run(
     let _ = port.service.handlers.set(handlers);
 
     context.raft.run();
-    let pause_request = Arc::<AtomicBool>::default();
     let publisher = StatusPublisher {
         context: context.clone(),
         read_index: read_index.clone(),
@@ -334,18 +314,19 @@ fn run(
         leader: leader_sender,
         is_stopping,
         is_removed: is_removed.clone(),
-        pause_request: pause_request.clone(),
+        won_term: 0.into(),
     };
     tokio::spawn(publisher.run());
     let store: Arc<dyn Store> = node.clone();
     let store = Arc::downgrade(&store);
     repair::start(&context, &node.admin, responder.fence.clone(), damage_reports);
+    tokio::spawn(repair::rollback::confirm(context.clone(), voter.clone(), responder.fence.clone()));
     propose::start(&context, router, queued, responder.levels.clone());
     maintenance::start(&context, maintained, responder, store.clone());
     tokio::spawn(confirmer.run(pending_reads));
-    election::start(&context, pending_writes, broken_streams, rivals, pause_request);
+    election::start(&context, voter, events, broken_streams);
     peer::start(&context.peers, &context.status);
     members::start(&context, &node.admin, first_members, is_removed, node.closing.subscribe());
-    leases::start(&context, store, node.boot_id(), read_index, lease_requests);
+    leases::start(&context, store, node.boot_id(), read_index, &leases, lease_requests);
     node
 }

@@ -1,34 +1,29 @@
 //! The status of this member, published to the layers above: who leads, and whether this member is ready to serve.
-//!
-//! The same task asks the failure detector whether this member may stand for election, and whether it may lead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::ServerState;
-use openraft::alias::InstantOf;
 use openraft::async_runtime::watch::WatchReceiver;
 use raft_state::store::{Member, StoreStatus};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::context::Context;
-use crate::election::failure_detector::FailureDetector;
-use crate::leader::{LeaderContact, LeaderView};
+use crate::leader::LeaderView;
 use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::metrics::increment;
 use crate::read::read_index::ReadIndexQueue;
 use crate::read::readiness::Readiness;
-use crate::types::{Fatal, RaftMetrics, TypeConfig};
+use crate::types::{Fatal, RaftMetrics};
 
-/// In leases: a member that has heard no leader with a quorum for so long is not ready. An election takes about two
-/// leases, and requests are retried through it, so it is no reason to send clients elsewhere.
-const OUT_OF_TOUCH: u32 = 4;
+/// Interval between updates while the status is changing.
+const BUSY_PAUSE: Duration = Duration::from_millis(10);
 
-/// How long the only voter rests. It has nobody to hear, and whatever changes its status wakes it.
-const ALONE_PAUSE: Duration = Duration::from_secs(1);
+/// The same while it is not. Only a lost quorum is noticed by the clock alone.
+const IDLE_PAUSE: Duration = Duration::from_millis(250);
 
 /// Watches the Raft core and publishes what follows from it.
 pub(crate) struct StatusPublisher {
@@ -41,55 +36,30 @@ pub(crate) struct StatusPublisher {
     pub(crate) is_stopping: Arc<AtomicBool>,
     /// Other members say that this one was removed.
     pub(crate) is_removed: Arc<AtomicBool>,
-    /// Set by the watchdog when the leader is to pause for one election.
-    pub(crate) pause_request: Arc<AtomicBool>,
-}
-
-/// When the leader, and the leader's quorum, were heard last.
-#[derive(Default)]
-struct LastHeard {
-    leader: Option<Instant>,
-    quorum: Option<InstantOf<TypeConfig>>,
-}
-
-impl LastHeard {
-    /// Whether a follower heard its leader, or a leader its quorum, since the last call. A candidate has no leader to
-    /// hear. Silence during a rest counts as being heard.
-    fn update(&mut self, now: &RaftMetrics, contact: &LeaderContact, leads: bool) -> bool {
-        let leader = now.current_leader.and_then(|leader| contact.last(leader));
-        let quorum = now.last_quorum_acked.map(|at| *at);
-        let is_heard = if leads { quorum > self.quorum } else { leader > self.leader };
-        self.leader = self.leader.max(leader);
-        self.quorum = self.quorum.max(quorum);
-        is_heard || !contact.rest_left().is_zero()
-    }
+    /// The last term in which this member led.
+    pub(crate) won_term: AtomicU64,
 }
 
 impl StatusPublisher {
     /// Runs until Raft stops. When Raft stopped by itself, the process exits.
     pub(crate) async fn run(self) {
-        let (raft, timing) = (&self.context.raft, self.context.config.timing);
+        let raft = &self.context.raft;
         let mut changes = raft.server_metrics();
         let metrics = raft.metrics();
         // What the log held at the start must be applied before this member serves.
         let start = metrics.borrow_watched().last_log_index;
         let (started, mut is_recovered, mut was_ready) = (Instant::now(), false, false);
-        let out_of_touch = timing.election_max * OUT_OF_TOUCH;
-        let (mut last_in_touch, mut last_run) = (None, Instant::now());
+        let mut last_in_touch = None;
+        let mut last_run = Instant::now();
         let mut readiness = Readiness::new(self.read_index.clone(), self.context.applied.clone());
-        let interval = (timing.heartbeat / 2).max(Duration::from_millis(5));
-        let mut detector = FailureDetector::new(&timing, interval, Instant::now());
-        let mut heard = LastHeard::default();
         let mut applied = self.context.applied.clone();
-        let (mut pause, mut is_at_rest, mut was_heard) = (Duration::ZERO, false, false);
+        let mut pause = Duration::ZERO;
         loop {
-            // At rest this task has no timer that runs out: it shares the wake-up of each heartbeat.
             let is_running = tokio::select! {
                 biased;
                 changed = changes.changed() => changed.is_ok(),
-                () = self.context.leader_contact.pulse.notified(), if is_at_rest => true,
-                () = self.write_refusal.changed(), if is_at_rest => true,
-                Ok(()) = applied.changed(), if is_at_rest => true,
+                () = self.write_refusal.changed(), if pause == IDLE_PAUSE => true,
+                Ok(()) = applied.changed(), if pause == IDLE_PAUSE => true,
                 () = tokio::time::sleep(pause) => true,
             };
             let now = metrics.borrow_watched().clone();
@@ -103,16 +73,15 @@ impl StatusPublisher {
                 self.report_stop(&fatal);
                 return;
             }
-            let is_heard = self.detect_failure(&mut detector, &mut heard, &now);
             is_recovered |= now.cluster_committed.is_some()
                 && now.cluster_committed.map(|c| c.index) >= start
                 && now.last_applied >= now.cluster_committed;
+            let out_of_touch = self.context.peers.timeouts.quorum_loss();
             // A process that was itself stopped has heard nobody meanwhile, whatever waits in its buffers.
             let was_stopped = last_run.elapsed() >= out_of_touch + pause;
             last_run = Instant::now();
-            if self.has_leader(&now) {
-                last_in_touch = Some(last_run);
-            }
+            last_in_touch =
+                last_in_touch.max(last_quorum(&now)).max(*self.context.leader_contact.last_with_quorum.lock());
             let in_touch = last_in_touch.is_some_and(|at| at.elapsed() < out_of_touch);
             if was_stopped || !in_touch {
                 readiness.reset();
@@ -123,16 +92,8 @@ impl StatusPublisher {
                 !was_ready && (in_touch || now.last_applied.is_none() || started.elapsed() < out_of_touch);
             applied.mark_unchanged();
             let is_changed = self.publish(&now, is_ready, is_catching_up);
-            // A leader that was woken between two heartbeats has heard the answers before the next one.
-            let is_answered = is_heard || (was_heard && is_leader(&now));
-            was_heard = is_heard;
-            is_at_rest =
-                is_ready && is_answered && !is_changed && now.last_applied.map(|id| id.index) >= now.last_log_index;
-            pause = match is_at_rest {
-                false => interval,
-                true if is_only_voter(&now) => ALONE_PAUSE,
-                true => timing.heartbeat + interval + self.context.leader_contact.rest_left(),
-            };
+            let is_applied = now.last_applied.map(|id| id.index) >= now.last_log_index;
+            pause = if is_ready && is_applied && !is_changed { IDLE_PAUSE } else { BUSY_PAUSE };
         }
     }
 
@@ -146,45 +107,12 @@ impl StatusPublisher {
         }
     }
 
-    /// Allows Raft to stand for election and to send heartbeats, or forbids it, as the failure detector says. Returns
-    /// whether all who should be heard were, since the last call.
-    fn detect_failure(&self, detector: &mut FailureDetector, heard: &mut LastHeard, now: &RaftMetrics) -> bool {
-        let (config, leads) = (self.context.raft.runtime_config(), is_leader(now));
-        if is_only_voter(now) {
-            // The only voter has nobody to hear. What was forbidden while there were others is allowed again.
-            config.elect(true);
-            config.tick(!leads);
-            self.context.peers.pause.set_silent(false);
-            return true;
-        }
-        detector.set_term(now.current_term);
-        detector.set_committed(now.local_committed.map(|id| id.index));
-        if self.pause_request.swap(false, Ordering::Relaxed) {
-            detector.pause(Instant::now());
-        }
-        let is_heard = heard.update(now, &self.context.leader_contact, leads);
-        let permissions = detector.observe(Instant::now(), is_heard, leads);
-        config.elect(permissions.elect);
-        config.tick(permissions.elect && !leads);
-        self.context.peers.pause.set_silent(!permissions.lead);
-        is_heard
-    }
-
-    /// Whether this member leads with a quorum, or hears a leader.
-    fn has_leader(&self, now: &RaftMetrics) -> bool {
-        if is_leader(now) {
-            return self.has_lease(now);
-        }
-        let lease = self.context.config.timing.election_max;
-        now.current_leader.is_some_and(|leader| self.context.leader_contact.is_fresh(leader, lease))
-    }
-
     /// Returns whether the status has changed.
     fn publish(&self, now: &RaftMetrics, is_ready: bool, is_catching_up: bool) -> bool {
         let metrics = &self.context.metrics;
         let membership = now.membership_config.membership();
         let is_leader = is_leader(now);
-        let leads = is_leader && self.has_lease(now);
+        let leads = last_quorum(now).is_some_and(|at| at.elapsed() < self.context.peers.timeouts.quorum_loss());
         // A candidate's vote for itself, which no quorum has granted, names no leader.
         let leader = now.current_leader.filter(|leader| is_leader || *leader != now.id);
         let view = LeaderView {
@@ -231,7 +159,9 @@ impl StatusPublisher {
             (old.applied_index, old.revision) = (status.applied_index, status.revision);
             let changed = *old != status;
             if changed {
-                self.count(old, &status, is_leader);
+                if status.leads && self.won_term.swap(status.term, Ordering::Relaxed) != status.term {
+                    increment(&metrics.elections_won);
+                }
                 if (old.ready, old.leads, &old.members) != (status.ready, status.leads, &status.members) {
                     self.context.peers.headers.revocations.set_members(&status);
                 }
@@ -241,33 +171,19 @@ impl StatusPublisher {
         });
         is_changed || is_further
     }
-
-    /// Whether a quorum has answered this leader within the lease, which a rest extends. No read and no write rests on this.
-    fn has_lease(&self, now: &RaftMetrics) -> bool {
-        if is_only_voter(now) {
-            return true;
-        }
-        let voters = now.membership_config.membership().get_joint_config();
-        let acked = self.context.peers.acks.last_quorum(now.vote.leader_id, now.id, voters);
-        let timing = self.context.config.timing;
-        let delay =
-            if self.context.leader_contact.rest_left().is_zero() { Duration::ZERO } else { timing.rest_delay() };
-        acked.is_some_and(|sent| sent.at.elapsed() < timing.election_max + delay)
-    }
-
-    fn count(&self, old: &StoreStatus, new: &StoreStatus, is_leader: bool) {
-        if new.leads && (!old.leads && old.term != new.term) {
-            increment(&self.context.metrics.elections_won);
-        }
-        if old.leads && !new.leads && is_leader {
-            increment(&self.context.metrics.lease_lapses);
-            tracing::warn!(term = new.term, "no quorum has answered within the lease");
-        }
-    }
 }
 
 fn is_leader(now: &RaftMetrics) -> bool {
     now.state == ServerState::Leader && now.current_leader == Some(now.id)
+}
+
+/// When a quorum last followed this member; `None` when it does not lead. No read and no write depends on this.
+fn last_quorum(now: &RaftMetrics) -> Option<Instant> {
+    if !is_leader(now) {
+        return None;
+    }
+    let age = if is_only_voter(now) { Duration::ZERO } else { openraft::Instant::elapsed(&*now.last_quorum_acked?) };
+    Instant::now().checked_sub(age)
 }
 
 /// Whether this member is a quorum by itself.

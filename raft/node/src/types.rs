@@ -87,7 +87,7 @@ pub(crate) type LeaderId = leader_id_adv::LeaderId<u64, u64>;
 pub(crate) type LogId = LogIdOf<TypeConfig>;
 pub(crate) type Vote = VoteOf<TypeConfig>;
 pub(crate) type Entry = openraft::alias::EntryOf<TypeConfig>;
-pub(crate) type Payload = openraft::EntryPayload<Commands, u64, Address>;
+pub(crate) type Payload = openraft::EntryPayload<Commands, Membership>;
 pub(crate) type Membership = openraft::Membership<u64, Address>;
 pub(crate) type StoredMembership = StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
@@ -103,3 +103,9 @@ pub(crate) type RaftMetrics = openraft::RaftMetrics<TypeConfig>;
 
 /// The id and the peer address of a member. The id is 0 where only the address is known.
 pub(crate) type MemberAddress = (u64, String);
+
+/// Whether the members for which `has` is true are a majority, of each set of voters while the membership is changing.
+pub(crate) fn is_quorum(membership: &StoredMembership, has: impl Fn(&u64) -> bool) -> bool {
+    let sets = membership.membership().get_joint_config();
+    sets.iter().all(|set| set.iter().filter(|id| has(id)).count() > set.len() / 2)
+}

@@ -196,7 +196,12 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
             peers: args.peers,
             tls: peer_tls.subscribe(),
             keyring: keyring.clone(),
-            timing: Timing::default(),
+            timing: Timing {
+                heartbeat: Duration::from_millis(args.heartbeat_interval),
+                election: args.election_timeout.map(Duration::from_millis),
+                leader_priority: args.leader_priority,
+                ..Timing::default()
+            },
             // Clients of a store alone compact it themselves, as with etcd.
             compaction: if args.store_only {
                 Compaction { every: Duration::ZERO, ..Compaction::default() }

@@ -214,6 +214,8 @@ mod tests {
         ("server --authorization-webhook-cache-unauthorized-ttl", None),
         ("server --backup-every", None),
         ("server --backup-keep-for", None),
+        ("server --election-timeout", MILLISECOND),
+        ("server --heartbeat-interval", MILLISECOND),
         ("server --history-keep", None),
         ("server --default-not-ready-toleration-seconds", SECOND),
         ("server --default-unreachable-toleration-seconds", SECOND),

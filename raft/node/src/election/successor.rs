@@ -5,12 +5,17 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::peer::connections::{Lane, Peers};
 use crate::peer::convert;
 use crate::raft::Raft;
-use crate::types::RaftMetrics;
+use crate::types::{LogId, RaftMetrics};
+
+/// The last entry of this leader's log that a member has stored.
+pub(crate) fn matched(now: &RaftMetrics, id: u64) -> Option<LogId> {
+    *now.replication.as_ref()?.get(&id)?
+}
 
 /// The other voter with the longest log; of equal ones the one that answered last.
 pub(crate) fn choose_successor(now: &RaftMetrics) -> Option<u64> {
@@ -19,32 +24,33 @@ pub(crate) fn choose_successor(now: &RaftMetrics) -> Option<u64> {
 
 /// The same among the voters that are not in `except`.
 pub(crate) fn choose_successor_except(now: &RaftMetrics, except: &BTreeSet<u64>) -> Option<u64> {
-    let replication = now.replication.as_ref()?;
     let answered = now.heartbeat.as_ref()?;
     let others = now.membership_config.voter_ids().filter(|id| *id != now.id && !except.contains(id));
-    others.max_by_key(|id| {
-        (replication.get(id).copied().flatten().map(|m| m.index), answered.get(id).copied().flatten().map(|at| *at))
-    })
+    others.max_by_key(|id| (matched(now, *id), answered.get(id).copied().flatten().map(|at| *at)))
 }
 
 /// Asks a voter beyond a bad link to stand for election with the log that it has: the best of those that are not `near`.
-/// Returns it, unless none answers within `patience` or has all that is committed.
+/// Returns it, unless none answers in time or has all that is committed.
 ///
 /// openraft's transfer would wait until the last entries have crossed that link. They are not committed, and are proposed
 /// again. The request follows an answer of the voter at once, so it finds the link working.
-pub(crate) async fn hand_across(raft: &Raft, peers: &Peers, near: &BTreeSet<u64>, patience: Duration) -> Option<u64> {
-    let (metrics, begun) = (raft.metrics(), peers.acks.now());
+pub(crate) async fn hand_across(raft: &Raft, peers: &Peers, near: &BTreeSet<u64>) -> Option<u64> {
+    let metrics = raft.metrics();
+    let begun = Instant::now();
+    let patience = peers.timeouts.round(0);
     let vote = metrics.borrow_watched().vote;
-    let _no_entries = peers.pause.for_hand_over().await;
+    let _no_entries = peers.pause.for_hand_over();
     let answering = || {
         let now = metrics.borrow_watched();
         let to = choose_successor_except(&now, near)?;
-        let matched = now.replication.as_ref()?.get(&to).copied().flatten();
+        let matched = matched(&now, to);
         let address = now.membership_config.membership().get_node(&to)?.peer.clone();
-        let has_answered = peers.acks.last(to, vote.leader_id) > Some(begun);
+        let has_answered = peers.followers.get(to).answered > Some(begun);
         (has_answered && now.vote == vote && matched >= now.local_committed).then_some((to, address, matched))
     };
-    timeout(patience, peers.acks.wait_until(|| answering().is_some())).await.ok()?;
+    while answering().is_none() {
+        timeout_at(begun + patience, peers.followers.answered.notified()).await.ok()?;
+    }
     let (to, address, matched) = answering()?;
     let request = convert::transfer_request_to_pb(&TransferLeaderRequest::new(vote, to, matched), peers.headers.to(to));
     let mut client = peers.client(to, &address, Lane::Control).ok()?;
@@ -56,9 +62,9 @@ pub(crate) async fn hand_across(raft: &Raft, peers: &Peers, near: &BTreeSet<u64>
     Some(to)
 }
 
-/// How often a member may give way for one reason within [`ATTEMPTS_WITHIN`]: where all are slow, no other leader would do
+/// How often a member may give way within [`ATTEMPTS_WITHIN`]: where all are slow, no other leader would do
 /// better.
-const ATTEMPTS: usize = 3;
+const ATTEMPTS: usize = 6;
 const ATTEMPTS_WITHIN: Duration = Duration::from_secs(60);
 
 /// When this member gave way as the leader, or tried to.

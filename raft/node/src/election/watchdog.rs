@@ -1,279 +1,250 @@
-//! Watchdog: takes leadership from a leader that commits nothing, though its heartbeats are answered.
+//! The leader's watchdog: it gives way when another member would serve clients better.
 //!
-//! A leader whose disk is stuck goes on sending heartbeats, and so keeps its followers while nothing commits. So does a
-//! leader on a network that comes and goes: enough heartbeats get through, while each lost entry waits for TCP to send
-//! it again. The watchdog hands leadership to another member, or makes the leader pause so that the others can elect
-//! one.
+//! Heartbeats alone keep followers from electing another leader. So a leader must notice by itself that it has no quorum, that its
+//! disk is stuck, that its entries reach nobody, or that its links keep failing. Slowness that all members share is no reason.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::ServerState;
+use openraft::alias::InstantOf;
 use openraft::async_runtime::watch::WatchReceiver;
-use raft_state::store::StoreStatus;
-use tokio::sync::watch;
-use tokio::time::Instant;
+use raft_state::store::MemberKind;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
 
-use crate::config::Timing;
-use crate::election::failure_detector;
+use crate::context::Context;
 use crate::election::stall_timer::StallTimer;
-use crate::election::successor::{HandoverAttempts, choose_successor, hand_across};
-use crate::exit::Exit;
-use crate::log::pending_writes::PendingWrites;
-use crate::peer::connections::Peers;
-use crate::raft::Raft;
-use crate::types::{LogId, RaftMetrics};
+use crate::election::successor::{HandoverAttempts, choose_successor_except, hand_across, matched};
+use crate::metrics::increment;
+use crate::peer::followers::Follower;
+use crate::types::{LogId, RaftMetrics, TypeConfig};
 
-/// What the watchdog reads at a time, as indexes of the log.
-#[derive(Clone, Copy, Default)]
-struct Sample {
-    /// Whether this member leads, with a quorum or without: nobody else is to blame for what is not committed.
-    is_leader: bool,
-    /// The oldest write that the disk has not finished, by its ticket.
-    oldest_write: Option<u64>,
-    applied: Option<u64>,
-    committed: Option<u64>,
-    last: Option<u64>,
-}
+/// A preferred member leads after it has kept up for this long, so that one that keeps crashing does not.
+const PREFERRED_AFTER: Duration = Duration::from_secs(5);
 
-/// How long a member has been waiting.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Stall {
-    /// For its disk: a write does not end, or no entry is applied although there are some to apply.
-    disk: Duration,
-    /// For a quorum: no entry is committed although there are some to commit.
-    quorum: Duration,
-}
+/// A full link drops packets, and TCP then backs off. Entries may stand still this many times as long as on an empty one.
+const BULK_PATIENCE: u32 = 8;
 
-/// Counts stalls only while this process was awake. One that was stopped, or whose machine was, finds its writes late
-/// when it goes on, and its disk is not to blame.
-struct StallDetector {
-    interval: Duration,
-    last: Instant,
+/// The other voters.
+type Voters = BTreeMap<u64, Follower>;
+
+/// Watches one term. Stalls count only the time in which this process ran.
+#[derive(Default)]
+struct Watchdog {
+    /// How long this process has run since the last check.
+    awake: Duration,
+    quorum: StallTimer<Option<InstantOf<TypeConfig>>>,
+    has_lapsed: bool,
     write: StallTimer<Option<u64>>,
-    apply: StallTimer<Option<u64>>,
-    commit: StallTimer<Option<u64>>,
+    apply: StallTimer<Option<LogId>>,
+    /// The commit index, and the bytes that the voters behind it have received.
+    replication: StallTimer<(Option<LogId>, u64)>,
+    preferred: StallTimer<Option<u64>>,
+    /// Until when the leader pauses for an election, unless the commit index moves.
+    pause: Option<(Instant, Option<LogId>)>,
+    /// Whether a hand-over was tried for the current stall of replication.
+    has_tried: bool,
+    handover: JoinSet<()>,
+    /// A successor gets its chance before the next attempt.
+    next_attempt: Option<Instant>,
 }
 
-impl StallDetector {
-    fn new(interval: Duration, now: Instant) -> Self {
-        let (write, apply, commit) = (StallTimer::default(), StallTimer::default(), StallTimer::default());
-        Self { interval, last: now, write, apply, commit }
+/// Runs until Raft stops.
+pub(super) async fn run(context: Context) {
+    let Context { raft, peers, config, .. } = &context;
+    let mut server = raft.server_metrics();
+    let mut attempts = HandoverAttempts::default();
+    while let Ok(elected) =
+        server.wait_until(|now| now.state == ServerState::Leader && now.membership_config.nodes().count() > 1).await
+    {
+        let mut watchdog = Watchdog::default();
+        let mut last_index = None;
+        let watch = async {
+            loop {
+                let now = raft.metrics().borrow_watched().clone();
+                watchdog.check(&context, &now, &mut attempts);
+                let is_idle = last_index == now.last_log_index && now.last_applied.map(|id| id.index) == last_index;
+                last_index = now.last_log_index;
+                if is_idle {
+                    increment(&context.metrics.heartbeats_at_rest);
+                }
+                let interval = if is_idle { config.timing.heartbeat } else { config.timing.heartbeat / 4 };
+                let begun = Instant::now();
+                sleep(interval).await;
+                watchdog.awake = begun.elapsed().min(interval * 2);
+            }
+        };
+        tokio::select! {
+            biased;
+            over = server.wait_until(|now| now.state != ServerState::Leader || now.vote != elected.vote) => {
+                if over.is_err() {
+                    return;
+                }
+            }
+            () = watch => {}
+        }
+        peers.pause.set_silent(false);
+        peers.followers.lacks_quorum.store(false, Ordering::Relaxed);
+        peers.followers.clear();
     }
-
-    fn update(&mut self, now: Instant, sample: Sample) -> Stall {
-        let awake = now.saturating_duration_since(self.last).min(self.interval * 2);
-        self.last = now;
-        let write = self.write.update(sample.oldest_write, sample.oldest_write.is_some(), awake);
-        let apply = self.apply.update(sample.applied, sample.applied < sample.committed, awake);
-        let quorum = self.commit.update(sample.committed, sample.is_leader && sample.committed < sample.last, awake);
-        Stall { disk: write.max(apply), quorum }
-    }
-}
-
-/// In election timeouts: a leader that commits nothing for so long, though a quorum answers it, must give way.
-/// Followers wait as long for a silent leader, and to clients it is the same.
-const UNCOMMITTED_MAX: u32 = 2;
-/// In stalls: a leader whose disk hangs for so long ends its process, whatever the others have.
-const HANGING_MAX: u32 = 10;
-
-/// Watches the progress of a leader: writes of its log, what it applies, and what a quorum commits.
-pub(crate) struct Watchdog {
-    pub(crate) raft: Raft,
-    pub(crate) peers: Arc<Peers>,
-    pub(crate) pending_writes: Arc<PendingWrites>,
-    pub(crate) status: watch::Receiver<StoreStatus>,
-    pub(crate) timing: Timing,
-    /// Set to make the leader pause for one election.
-    pub(crate) pause_request: Arc<AtomicBool>,
-    pub(crate) exit: Exit,
 }
 
 impl Watchdog {
-    /// Runs for as long as the member does.
-    ///
-    /// A leader that was deposed while its disk is stuck cannot even save the new term, and its Raft core still says
-    /// that it leads. Its published status does not, for no quorum answers it. It harms nobody, and goes on when its
-    /// disk does.
-    pub(crate) async fn run(self) {
-        let (stall_max, uncommitted_max) = (self.timing.fsync_stall, self.timing.election_max * UNCOMMITTED_MAX);
-        let mut metrics = self.raft.metrics();
-        let interval = (stall_max / 10).min(uncommitted_max / 6).max(Duration::from_millis(5));
-        let mut ticks = tokio::time::interval(interval);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut detector = StallDetector::new(interval, Instant::now());
-        // The successor gets its chance before the next attempt, and so does this leader's quorum after a pause.
-        let mut next_attempt = Instant::now();
-        let (mut attempts, mut has_transferred) = (HandoverAttempts::default(), false);
-        loop {
-            ticks.tick().await;
-            if !self.has_work(&metrics.borrow_watched()) {
-                if metrics.wait_until(|now| self.has_work(now)).await.is_err() {
-                    return;
-                }
-                detector = StallDetector::new(interval, Instant::now());
+    fn check(&mut self, context: &Context, now: &RaftMetrics, attempts: &mut HandoverAttempts) {
+        let Context { peers, raft, .. } = context;
+        let others = now.membership_config.voter_ids().filter(|id| *id != now.id);
+        let voters: Voters = others.map(|id| (id, peers.followers.get(id))).collect();
+        measure_round_trips(context, now, &voters);
+        let has_quorum = self.check_quorum(context, now, &voters);
+        let faster_disk = self.faster_disk(context, now, &voters);
+        let is_stalled = self.is_replication_stalled(context, now, &voters);
+        let preferred = self.preferred(context, now, &voters);
+        while self.handover.try_join_next().is_some() {}
+        if !has_quorum || !self.handover.is_empty() || self.next_attempt > Some(Instant::now()) {
+            return;
+        }
+        let flapping = if peers.followers.is_sending_bulk() { None } else { near_side(&voters) };
+        let is_failing = faster_disk.is_some() || is_stalled || flapping.is_some();
+        if !(is_failing || preferred.is_some()) || (faster_disk.is_none() && !attempts.begin(Instant::now())) {
+            return;
+        }
+        self.next_attempt = Some(Instant::now() + peers.timeouts.round(0));
+        if is_failing {
+            peers.pause.decline_leadership();
+        }
+        if let Some(to) = faster_disk.or(preferred) {
+            match faster_disk {
+                Some(_) => tracing::warn!(to, "the disk is stuck: handing leadership over"),
+                None => tracing::info!(to, "handing leadership to a master with a higher priority"),
             }
-            let now = metrics.borrow_watched().clone();
-            let index = |id: Option<LogId>| id.map(|id| id.index);
-            // Not the published status: on a network that comes and goes the lease lapses each time, while the entries
-            // wait on.
-            let is_leader = now.state == ServerState::Leader;
-            let sample = Sample {
-                is_leader,
-                oldest_write: self.pending_writes.oldest(),
-                applied: index(now.last_applied),
-                committed: index(now.local_committed),
-                last: now.last_log_index,
-            };
-            let stall = detector.update(Instant::now(), sample);
-            // Each stall of commits begins with a transfer, which costs the least.
-            has_transferred &= !stall.quorum.is_zero();
-            // The only voter has nobody to give way to, and a restart would wait for the same disk.
-            let is_alone = now.membership_config.voter_ids().all(|id| id == now.id);
-            if !is_leader || is_alone || !self.status.borrow().leads {
-                continue;
-            }
-            // Where the disks of the others are as slow, another leader would not do better.
-            let is_stuck = stall.disk >= stall_max && is_behind(&now);
-            if is_stuck && stall.disk > stall_max * 3 || stall.disk > stall_max * HANGING_MAX {
-                let stuck_ms = stall.disk.as_millis();
-                self.exit.now(&format!("the disk has not finished a write for {stuck_ms} ms, and nobody takes over"));
-                return;
-            }
-            if Instant::now() < next_attempt {
-                continue;
-            }
-            // A new leader may first have to send snapshots to members that it needs for a quorum.
-            let is_new = now.local_committed.is_none_or(|last| last.leader_id.term < now.current_term);
-            let quorum_max = if is_new { uncommitted_max * 2 } else { uncommitted_max };
-            // When this member's disk is slow too, all may be, and any leader would wait for the disks of a quorum.
-            let is_uncommitted =
-                stall.quorum >= quorum_max && stall.disk * 2 < stall.quorum && !self.waits_for_disks(&now);
-            if is_stuck {
-                next_attempt = Instant::now() + stall_max / 2;
-                let Some(to) = choose_successor(&now) else { continue };
-                tracing::warn!(to, waiting_ms = stall.disk.as_millis(), "the disk is stuck: handing leadership over");
-                if self.raft.trigger().transfer_leader(to).await.is_err() {
-                    return;
-                }
-            } else if is_uncommitted && attempts.begin(Instant::now()) {
-                let may_transfer = !std::mem::replace(&mut has_transferred, true);
-                next_attempt = self.give_way(&now, stall.quorum, may_transfer).await + uncommitted_max;
-            }
+            let raft = raft.clone();
+            self.handover.spawn(async move { drop(raft.trigger().transfer_leader(to).await) });
+        } else if let Some(near) = flapping {
+            self.hand_across(context, near, "links to a majority fail again and again");
+        } else if !std::mem::replace(&mut self.has_tried, true) {
+            let reached = voters.into_keys().filter(|id| matched(now, *id) > now.local_committed);
+            self.hand_across(context, reached.collect(), "no quorum gets this leader's entries");
+        } else {
+            tracing::warn!("no quorum gets this leader's entries: pausing for an election");
+            let until = Instant::now() + election_pause(context);
+            self.pause = Some((until, now.local_committed));
+            self.next_attempt = Some(until + peers.timeouts.election());
         }
     }
 
-    /// Hands leadership to a member that this leader's entries do not reach, or else pauses. Returns when that is over.
-    async fn give_way(&self, now: &RaftMetrics, waiting: Duration, may_transfer: bool) -> Instant {
-        let waiting_ms = waiting.as_millis();
-        if may_transfer
-            && let Some(to) =
-                hand_across(&self.raft, &self.peers, &reached(now), self.timing.election_max * UNCOMMITTED_MAX).await
-        {
-            tracing::warn!(to, waiting_ms, "no quorum gets this leader's entries: handing leadership over");
-            return Instant::now();
+    fn hand_across(&mut self, context: &Context, near: BTreeSet<u64>, why: &'static str) {
+        tracing::warn!("{why}: handing leadership over");
+        let Context { raft, peers, .. } = context.clone();
+        self.handover.spawn(async move {
+            hand_across(&raft, &peers, &near).await;
+        });
+    }
+
+    /// Returns whether a quorum answers. A leader without one falls silent, because it would keep the members that it reaches from
+    /// voting. It calls again after each pause: its log may be the only one that can win.
+    fn check_quorum(&mut self, context: &Context, now: &RaftMetrics, voters: &Voters) -> bool {
+        let timeouts = &context.peers.timeouts;
+        let silent = self.quorum.update(now.last_quorum_acked.map(|at| *at), !voters.is_empty(), self.awake);
+        let has_lapsed = silent >= timeouts.lease() / 2 + timeouts.round_trip() && now.last_quorum_acked.is_some();
+        if has_lapsed && !self.has_lapsed {
+            increment(&context.metrics.lease_lapses);
+            tracing::warn!(term = now.current_term, "no quorum has answered within the lease");
         }
-        if self.raft.metrics().borrow_watched().local_committed > now.local_committed {
-            return Instant::now();
+        self.has_lapsed = has_lapsed;
+        // Followers of a new leader may have to save their vote and truncate their logs before they answer.
+        let patience = timeouts.election() + if is_new(now) { timeouts.round(0) } else { Duration::ZERO };
+        let pause = election_pause(context);
+        let cycle = pause + timeouts.lease();
+        let overdue = silent.checked_sub(patience);
+        self.pause.take_if(|(until, committed)| *until <= Instant::now() || *committed < now.local_committed);
+        let is_pausing = overdue.is_some_and(|overdue| overdue.as_nanos() % cycle.as_nanos() < pause.as_nanos());
+        context.peers.pause.set_silent(is_pausing || self.pause.is_some());
+        context.peers.followers.lacks_quorum.store(overdue.is_some(), Ordering::Relaxed);
+        overdue.is_none()
+    }
+
+    /// The best successor, if this member's disk is stuck and those of a quorum are not.
+    fn faster_disk(&mut self, context: &Context, now: &RaftMetrics, voters: &Voters) -> Option<u64> {
+        let timeouts = &context.peers.timeouts;
+        let oldest = timeouts.writes.oldest();
+        let write = self.write.update(oldest, oldest.is_some(), self.awake);
+        let stuck = write.max(self.apply.update(now.last_applied, now.last_applied < now.local_committed, self.awake));
+        if stuck < timeouts.timing.fsync_stall {
+            return None;
         }
-        tracing::warn!(waiting_ms, "no quorum gets this leader's entries: pausing for an election");
-        self.pause_request.store(true, Ordering::Relaxed);
-        Instant::now() + failure_detector::election_pause(&self.timing)
-    }
-
-    /// Whether this member leads, and has entries to write, commit or apply. Nothing else can stall.
-    fn has_work(&self, now: &RaftMetrics) -> bool {
-        let is_applied = now.last_applied.map(|id| id.index) >= now.last_log_index;
-        now.state == ServerState::Leader && (!is_applied || self.pending_writes.oldest().is_some())
-    }
-
-    /// Whether a quorum has received the next entry to be committed, and is writing it.
-    fn waits_for_disks(&self, now: &RaftMetrics) -> bool {
-        let next = now.local_committed.map_or(0, |id| id.index + 1);
-        let voters = now.membership_config.membership().get_joint_config();
-        self.peers.acks.is_received_by_quorum(next, now.vote.leader_id, now.id, voters)
-    }
-}
-
-/// Whether another member has entries on its disk that this one has not, or a quorum has entries that are not applied
-/// here.
-fn is_behind(now: &RaftMetrics) -> bool {
-    let matched = |id: &u64| now.replication.as_ref()?.get(id).copied().flatten().map(|matched| matched.index);
-    let own = matched(&now.id);
-    let others = now.membership_config.voter_ids().filter(|id| *id != now.id);
-    now.last_applied < now.local_committed || others.map(|id| matched(&id)).any(|other| other > own)
-}
-
-/// The members that have entries which no quorum has. They are likely to be on this member's side of a partition.
-fn reached(now: &RaftMetrics) -> BTreeSet<u64> {
-    let replication = now.replication.iter().flatten();
-    replication.filter(|(_, matched)| **matched > now.local_committed).map(|(id, _)| *id).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The stalls of disk and quorum, ms, after samples at these moments, ms. The interval is 100 ms.
-    fn stall(samples: &[(u64, Sample)]) -> (u64, u64) {
-        let begun = Instant::now();
-        let mut detector = StallDetector::new(Duration::from_millis(100), begun);
-        let update = |(at, sample): &(u64, Sample)| detector.update(begun + Duration::from_millis(*at), *sample);
-        let stall = samples.iter().map(update).last().unwrap_or_default();
-        (stall.disk.as_millis() as u64, stall.quorum.as_millis() as u64)
-    }
-
-    /// The stall of the disk, by (moment, oldest write, applied), of 9 committed entries.
-    fn disk(samples: &[(u64, Option<u64>, u64)]) -> u64 {
-        let sample = |(at, oldest_write, applied): &(u64, Option<u64>, u64)| {
-            let (oldest_write, applied) = (*oldest_write, Some(*applied));
-            (*at, Sample { is_leader: true, oldest_write, applied, committed: Some(9), last: Some(9) })
+        let is_slow = |id: u64, voter: &Follower| {
+            let sync_us = voter.report.writing_us.max(voter.report.timing.map(|timing| timing.sync_us));
+            Duration::from_micros(sync_us.unwrap_or(0)) * 4 > stuck
+                || !voter.has_answered_within(timeouts.election())
+                || (!write.is_zero() && matched(now, id) <= matched(now, now.id))
         };
-        stall(&samples.iter().map(sample).collect::<Vec<_>>()).0
+        let slow: BTreeSet<u64> = voters.iter().filter(|(id, voter)| is_slow(**id, voter)).map(|(id, _)| *id).collect();
+        if voters.len() - slow.len() > slow.len() + 1 { choose_successor_except(now, &slow) } else { None }
     }
 
-    /// The stall of the quorum, by (moment, committed, last).
-    fn quorum(samples: &[(u64, u64, u64)]) -> u64 {
-        quorum_of_leader_since(0, samples)
+    /// Whether the next entry to commit is neither arriving anywhere nor being written.
+    fn is_replication_stalled(&mut self, context: &Context, now: &RaftMetrics, voters: &Voters) -> bool {
+        let peers = &context.peers;
+        let behind =
+            || voters.iter().filter(|(id, _)| matched(now, **id) <= now.local_committed).map(|(_, voter)| voter);
+        let is_writing = peers.timeouts.writes.oldest().is_some()
+            || peers.followers.is_sending_snapshot()
+            || behind().any(|it| it.report.writing_us.is_some() && it.has_answered_within(peers.timeouts.election()));
+        let is_waiting = now.local_committed.map(|id| id.index) < now.last_log_index && !is_writing;
+        let received = behind().map(|voter| voter.report.received_bytes).sum();
+        let stalled = self.replication.update((now.local_committed, received), is_waiting, self.awake);
+        self.has_tried &= !stalled.is_zero();
+        let times = if peers.followers.is_sending_bulk() { BULK_PATIENCE } else { 1 + u32::from(is_new(now)) };
+        // TCP repeats a lost last packet twice within this time.
+        let delay_us = behind().map(|voter| voter.report.scheduling_delay_us).max().unwrap_or(0);
+        stalled
+            >= (peers.timeouts.election() * 3 / 2 + peers.timeouts.round_trip() * 3 + Duration::from_micros(delay_us))
+                * times
     }
 
-    /// The same for a member that leads from a moment on.
-    fn quorum_of_leader_since(since: u64, samples: &[(u64, u64, u64)]) -> u64 {
-        let sample = |(at, committed, last): &(u64, u64, u64)| {
-            let (is_leader, committed, last) = (*at >= since, Some(*committed), Some(*last));
-            (*at, Sample { is_leader, oldest_write: None, applied: committed, committed, last })
-        };
-        stall(&samples.iter().map(sample).collect::<Vec<_>>()).1
+    /// The voter with the highest priority above this member's, once it has kept up for [`PREFERRED_AFTER`].
+    fn preferred(&mut self, context: &Context, now: &RaftMetrics, voters: &Voters) -> Option<u64> {
+        let config = &context.config;
+        let fit = voters.iter().filter(|(id, voter)| {
+            voter.report.may_lead
+                && voter.has_answered_within(config.autopilot.fresh)
+                && Duration::from_micros(voter.report.writing_us.unwrap_or(0)) < config.timing.fsync_stall
+                && matched(now, **id).map(|it| it.index + config.autopilot.lag_entries) >= now.last_log_index
+                && now.membership_config.get_node(id).is_some_and(|node| node.kind == MemberKind::Master)
+        });
+        let best = fit.filter_map(|(id, voter)| Some((voter.report.timing?.leader_priority, *id))).max();
+        let best = best.filter(|(priority, _)| *priority > config.timing.leader_priority).map(|(_, id)| id);
+        if self.preferred.update(best, best.is_some(), self.awake) >= PREFERRED_AFTER { best } else { None }
     }
+}
 
-    #[test]
-    fn the_disk_stalls_while_one_write_or_apply_does_not_move() {
-        assert_eq!(disk(&[(100, Some(1), 9), (200, Some(1), 9), (300, Some(1), 9)]), 200);
-        assert_eq!(disk(&[(100, Some(1), 9), (200, Some(1), 9), (300, Some(2), 9)]), 0, "another write");
-        assert_eq!(disk(&[(100, Some(1), 9), (200, None, 9), (300, None, 9)]), 0, "no write");
-        assert_eq!(disk(&[(100, None, 3), (200, None, 3), (300, None, 3)]), 200, "nothing is applied");
-        assert_eq!(disk(&[(100, None, 3), (200, None, 3), (300, None, 4)]), 0, "an entry is applied");
-        assert_eq!(disk(&[(100, None, 9), (200, None, 9), (300, None, 9)]), 0, "all is applied");
+fn measure_round_trips(context: &Context, now: &RaftMetrics, voters: &Voters) {
+    let peers = &context.peers;
+    let alive = voters.values().filter(|voter| voter.has_answered_within(context.config.autopilot.fresh));
+    let mut round_trips: Vec<Duration> = alive.map(Follower::round_trip).chain([Duration::ZERO]).collect();
+    round_trips.sort_unstable();
+    let longest = now.membership_config.nodes().map(|(id, _)| peers.followers.get(*id).round_trip()).max();
+    if let Some(quorum) = round_trips.get(voters.len().div_ceil(2)) {
+        peers.timeouts.set_round_trips(*quorum, longest.unwrap_or_default());
     }
+}
 
-    #[test]
-    fn the_quorum_stalls_while_no_entry_is_committed() {
-        assert_eq!(quorum(&[(100, 3, 5), (200, 3, 5), (300, 3, 8)]), 200);
-        assert_eq!(quorum(&[(100, 3, 5), (200, 3, 5), (300, 4, 8)]), 0, "an entry is committed");
-        assert_eq!(quorum(&[(100, 5, 5), (200, 5, 5), (300, 5, 5)]), 0, "all is committed");
-        assert_eq!(quorum(&[(100, 3, 5), (200, 3, 5), (300, 5, 5)]), 0, "all is committed in the end");
-        let stall = quorum_of_leader_since(300, &[(100, 3, 5), (200, 3, 5), (300, 3, 6)]);
-        assert_eq!(stall, 0, "before it led");
-        let stall = quorum_of_leader_since(200, &[(100, 3, 5), (200, 3, 6), (300, 3, 6)]);
-        assert_eq!(stall, 100, "since it leads");
-    }
+/// Whether this leader has yet to commit an entry.
+fn is_new(now: &RaftMetrics) -> bool {
+    now.local_committed.is_none_or(|last| last.leader_id.term < now.current_term)
+}
 
-    #[test]
-    fn a_stall_does_not_count_time_in_which_the_process_was_stopped() {
-        assert_eq!(disk(&[(100, Some(1), 9), (200, Some(1), 9), (3300, Some(1), 9)]), 300);
-        assert_eq!(disk(&[(100, None, 3), (200, None, 3), (3300, None, 3)]), 300);
-        assert_eq!(quorum(&[(100, 3, 5), (200, 3, 5), (3300, 3, 5)]), 300);
-    }
+/// How long the others need to notice a silent leader and elect another.
+fn election_pause(context: &Context) -> Duration {
+    context.peers.timeouts.election() * 2
+}
+
+/// The voters without gaps, when a majority has had gaps and one of them two. Each gap may be too short for an election, but a
+/// request to a follower needs several connections, and TCP may repeat its packets into the next gap.
+fn near_side(voters: &Voters) -> Option<BTreeSet<u64>> {
+    let near: BTreeSet<u64> = voters.iter().filter(|(_, voter)| voter.gaps() == 0).map(|(id, _)| *id).collect();
+    let is_repeated = voters.values().any(|voter| voter.gaps() > 1);
+    (is_repeated && voters.len() - near.len() > near.len() + 1).then_some(near)
 }

@@ -29,8 +29,8 @@ pub trait LogWriter: Send + Sync {
     /// # Errors
     /// When a record is damaged.
     fn scan(&self, from: u64, bytes_max: u64) -> Result<(u64, Option<u64>), raft_log::Error>;
-    /// Appends records that hold so many bytes of proposals. They can be read before they are durable.
-    fn append(&self, records: Records, bytes: usize, done: Done);
+    /// Appends records. They can be read before they are durable.
+    fn append(&self, records: Records, done: Done);
     /// Saves the vote.
     fn save_vote(&self, vote: Vec<u8>, done: Done);
     /// Saves how far the log is committed. This is a hint for the next start, and nobody waits for it. It never reaches

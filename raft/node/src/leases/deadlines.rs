@@ -7,6 +7,9 @@ use planted_bugs::planted;
 use raft_state::Lease;
 use tokio::time::Instant;
 
+/// Time for the holder of a lease to reach a new leader.
+const GRACE: Duration = Duration::from_secs(2);
+
 /// The deadlines of all leases during one lease epoch.
 ///
 /// A renewal only moves the deadline of a lease. Its earlier entry in the schedule is corrected when it is due. So a
@@ -47,6 +50,19 @@ impl Deadlines {
         let deadline = now + ttl(lease);
         self.leases.insert(id, TimedLease { lease, deadline, is_expiring: false });
         self.schedule.insert((deadline, id));
+    }
+
+    /// Gives a lease the time that it had left under the last leader, but at least [`GRACE`].
+    pub(crate) fn inherit(&mut self, id: i64, left: Duration, now: Instant) {
+        if let Some(timed) = self.leases.get_mut(&id) {
+            timed.deadline = timed.deadline.min(now + left.max(GRACE));
+            self.schedule.insert((timed.deadline, id));
+        }
+    }
+
+    /// The grant of a lease, and its deadline.
+    pub(crate) fn get(&self, id: i64) -> Option<(u64, Instant)> {
+        self.leases.get(&id).map(|timed| (timed.lease.grant, timed.deadline))
     }
 
     /// Removes a lease. Its entry in the schedule is skipped when it is due.

@@ -6,23 +6,30 @@ use std::time::Duration;
 use api_proto::peer as pb;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
+use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
 use planted_bugs::planted;
-use raft_state::store::{LeaseTime, Store, StoreStatus};
+use raft_state::store::{LeaseTime, Store};
 use raft_state::{Command, Lease, Outcome};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::leader::LeaderView;
+use crate::context::Context;
 use crate::leases::deadlines::{Deadlines, LeaseState};
+use crate::leases::replication::{self, DeadlineTable, Replicator};
 use crate::leases::request::LeaseRequest;
-use crate::peer::connections::{Lane, Peers};
+use crate::peer::connections::Lane;
 use crate::peer::convert;
 use crate::read::read_index::ReadIndexQueue;
-use crate::state::applied::AppliedState;
-use crate::state::reader::StateReader;
+use crate::timeouts::CALL_TIMEOUT;
+use crate::types::Vote;
 
 /// How long until a failed request is tried again, unless something changes first.
 const RETRY_AFTER: Duration = Duration::from_millis(10);
+/// Limit for a proposal, which may queue behind large values on a narrow link.
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often the voters learn the leader's clock. A change of leader adds up to this much to a lease.
+const PUBLISH_EVERY: Duration = Duration::from_millis(250);
 /// How many expiries share a proposal.
 const EXPIRIES_MAX: usize = 1000;
 /// How many ids share a message to the leader.
@@ -34,22 +41,23 @@ pub(crate) struct Lessor {
     pub(crate) boot_id: u64,
     /// This member itself.
     pub(crate) store: Weak<dyn Store>,
-    pub(crate) reader: Arc<StateReader>,
-    pub(crate) applied: watch::Receiver<AppliedState>,
-    pub(crate) status: watch::Receiver<StoreStatus>,
-    pub(crate) leader: watch::Receiver<LeaderView>,
-    pub(crate) peers: Arc<Peers>,
+    pub(crate) context: Context,
+    pub(crate) copy: Arc<Mutex<DeadlineTable>>,
     pub(crate) read_index: ReadIndexQueue,
     pub(crate) requests: mpsc::UnboundedReceiver<LeaseRequest>,
-    /// The longest that one attempt may take.
-    pub(crate) timeout: Duration,
 }
 
 /// The time in which one leader keeps the time of leases. It is numbered by the replicated state.
 struct LeaseEpoch {
     number: u64,
+    vote: Vote,
+    begun: Instant,
     deadlines: Deadlines,
     known: OrdMap<i64, Lease>,
+    /// The deadlines as the voters get them, and when they last did.
+    table: DeadlineTable,
+    published: Option<Instant>,
+    replicator: Replicator,
     /// Gets the ids whose expiry has an outcome.
     settled: mpsc::UnboundedSender<Vec<i64>>,
 }
@@ -58,44 +66,72 @@ impl Lessor {
     pub(crate) async fn run(mut self) {
         let mut waiting = Vec::new();
         while self.store.strong_count() > 0 {
-            let leads = self.status.borrow_and_update().leads;
-            let goes_on = if leads { self.lead(&mut waiting).await } else { self.follow(&mut waiting).await };
+            let mut status = self.context.status.clone();
+            let role = status.borrow().leads.then(|| self.context.leader.borrow().term);
+            let goes_on = match role {
+                None => self.follow(&mut waiting).await,
+                Some(term) => tokio::select! {
+                    biased;
+                    lost = status.wait_for(|status| !status.leads || status.term > term) => lost.is_ok(),
+                    goes_on = self.lead(&mut waiting) => goes_on,
+                },
+            };
             if !goes_on {
                 return;
             }
         }
     }
 
-    /// As the leader, until it is not. False when this member stops.
+    /// As the leader, for one lease epoch. False when this member stops.
     async fn lead(&mut self, waiting: &mut Vec<LeaseRequest>) -> bool {
         let (settled, mut settlements) = mpsc::unbounded_channel();
+        let vote = self.context.raft.metrics().borrow_watched().vote;
         let Some(number) = self.open_epoch().await else {
             // Tried again while this member leads, but not at once, for it may just be losing leadership.
-            return !matches!(tokio::time::timeout(RETRY_AFTER, self.status.changed()).await, Ok(Err(_)));
+            return !matches!(tokio::time::timeout(RETRY_AFTER, self.context.status.changed()).await, Ok(Err(_)));
         };
-        let mut epoch = LeaseEpoch { number, deadlines: Deadlines::default(), known: OrdMap::new(), settled };
+        let own = self.copy.lock().clone();
+        let inherited = if self.context.reader.snapshot().leases().is_empty() {
+            None
+        } else {
+            replication::recover(&self.context, vote, number - 1, own).await
+        };
+        let mut epoch = LeaseEpoch {
+            number,
+            vote,
+            begun: Instant::now(),
+            deadlines: Deadlines::default(),
+            known: OrdMap::new(),
+            table: DeadlineTable::default(),
+            published: None,
+            replicator: Replicator::default(),
+            settled,
+        };
         if planted!(LeaseEndedByNewLeader) {
             // As if it had kept the time while another member led, and had missed all renewals.
             let earlier = Instant::now().checked_sub(Duration::from_secs(3)).unwrap_or_else(Instant::now);
-            epoch.update(self.reader.snapshot().leases(), earlier);
+            epoch.update(self.context.reader.snapshot().leases(), earlier);
         }
-        let mut status = self.status.clone();
+        epoch.update(self.context.reader.snapshot().leases(), Instant::now());
+        epoch.inherit(&inherited.unwrap_or_default());
         loop {
             if self.is_over(&epoch) {
                 return true;
             }
-            epoch.update(self.reader.snapshot().leases(), Instant::now());
+            epoch.update(self.context.reader.snapshot().leases(), Instant::now());
             self.propose_expiries(&mut epoch);
+            if epoch.publish_at().is_some_and(|at| at <= Instant::now()) {
+                self.publish(&mut epoch);
+            }
             self.answer(&mut epoch, waiting).await;
             let retry = (!waiting.is_empty()).then(|| Instant::now() + RETRY_AFTER);
-            let next = epoch.deadlines.next().into_iter().chain(retry).min();
+            let next = epoch.deadlines.next().into_iter().chain(retry).chain(epoch.publish_at()).min();
             tokio::select! {
                 // In this order, so that requests, of which there may always be some, do not delay the rest.
                 biased;
-                lost = status.wait_for(|status| !status.leads) => return lost.is_ok(),
                 Some(ids) = settlements.recv() => {
                     // Expired leases are gone from the snapshot already. The others are checked again.
-                    epoch.update(self.reader.snapshot().leases(), Instant::now());
+                    epoch.update(self.context.reader.snapshot().leases(), Instant::now());
                     for id in ids {
                         epoch.deadlines.settle(id, Instant::now());
                     }
@@ -104,7 +140,7 @@ impl Lessor {
                     Some(request) => waiting.push(request),
                     None => return false,
                 },
-                () = self.reader.lease_changes.notified() => {}
+                () = self.context.reader.lease_changes.notified() => {}
                 () = until(next) => {}
             }
         }
@@ -113,13 +149,21 @@ impl Lessor {
     /// Whether another lease epoch was opened since: by a member that led for a moment, while this one did not notice
     /// that it had lost leadership. The state refuses expiries of this epoch, and they would be proposed for ever.
     fn is_over(&self, epoch: &LeaseEpoch) -> bool {
-        self.reader.snapshot().lease_epoch() > epoch.number
+        self.context.reader.snapshot().lease_epoch() > epoch.number
+    }
+
+    fn publish(&self, epoch: &mut LeaseEpoch) {
+        epoch.published = Some(Instant::now());
+        epoch.table.version.epoch = epoch.number;
+        epoch.table.version.clock_ms = epoch.clock_ms(Instant::now());
+        epoch.replicator.publish(&self.context, epoch.vote, &mut epoch.table);
+        self.copy.lock().clone_from(&epoch.table);
     }
 
     async fn open_epoch(&self) -> Option<u64> {
         let store = self.store.upgrade()?;
         let command = Command::OpenLeaseEpoch { holder: self.boot_id };
-        let outcomes = store.propose(vec![command], (Instant::now() + self.timeout * 10).into_std()).await.ok()?;
+        let outcomes = store.propose(vec![command], (Instant::now() + PROPOSE_TIMEOUT).into_std()).await.ok()?;
         match outcomes[..] {
             [Outcome::LeaseEpochOpened { epoch }] => Some(epoch),
             _ => None,
@@ -129,10 +173,11 @@ impl Lessor {
     fn propose_expiries(&self, epoch: &mut LeaseEpoch) {
         let due = epoch.deadlines.take_expired(Instant::now(), EXPIRIES_MAX);
         let (Some(store), false) = (self.store.upgrade(), due.is_empty()) else { return };
-        let (number, settled, timeout) = (epoch.number, epoch.settled.clone(), self.timeout * 10);
+        let number = epoch.number;
+        let settled = epoch.settled.clone();
         tokio::spawn(async move {
             let commands = due.iter().map(|(id, grant)| Command::LeaseExpire { id: *id, grant: *grant, epoch: number });
-            let outcomes = store.propose(commands.collect(), (Instant::now() + timeout).into_std()).await;
+            let outcomes = store.propose(commands.collect(), (Instant::now() + PROPOSE_TIMEOUT).into_std()).await;
             if let Err(error) = outcomes {
                 tracing::debug!(%error, "expiries of leases have no outcome yet");
             }
@@ -154,18 +199,21 @@ impl Lessor {
         for request in waiting.iter().filter(|request| request.renew) {
             for id in &request.ids {
                 epoch.deadlines.renew(*id, Instant::now());
+                epoch.record(*id);
             }
         }
-        let Ok(Ok(index)) = tokio::time::timeout(self.timeout, self.read_index.request(true)).await else { return };
-        let reached = self.applied.wait_for(|applied| applied.index >= index);
-        if !matches!(tokio::time::timeout(self.timeout, reached).await, Ok(Ok(_))) {
-            return;
-        }
+        self.publish(epoch);
+        let confirmed = async {
+            let index = self.read_index.request(true).await.ok()?;
+            epoch.replicator.wait_for_quorum().await;
+            self.context.applied.wait_for(|applied| applied.index >= index).await.ok().map(drop)
+        };
+        let Ok(Some(())) = tokio::time::timeout(CALL_TIMEOUT, confirmed).await else { return };
         if self.is_over(epoch) {
             return;
         }
         let now = Instant::now();
-        epoch.update(self.reader.snapshot().leases(), now);
+        epoch.update(self.context.reader.snapshot().leases(), now);
         for request in std::mem::take(waiting) {
             match epoch.times(&request.ids, now) {
                 // An error: the caller has given up.
@@ -177,7 +225,7 @@ impl Lessor {
 
     /// As a follower, until it leads. False when this member stops.
     async fn follow(&mut self, waiting: &mut Vec<LeaseRequest>) -> bool {
-        let mut status = self.status.clone();
+        let mut status = self.context.status.clone();
         loop {
             while let Ok(request) = self.requests.try_recv() {
                 waiting.push(request);
@@ -185,7 +233,7 @@ impl Lessor {
             waiting.retain(|request| !request.leader_only && !request.reply.is_closed());
             if !waiting.is_empty()
                 && self.ask_leader(waiting).await.is_none()
-                && let Ok(Err(_)) = tokio::time::timeout(RETRY_AFTER, self.leader.changed()).await
+                && let Ok(Err(_)) = tokio::time::timeout(RETRY_AFTER, self.context.leader.changed()).await
             {
                 return false;
             }
@@ -208,9 +256,9 @@ impl Lessor {
 
     /// Sends as many requests to the leader as fit in a message, and passes the answers on.
     async fn ask_leader(&mut self, waiting: &mut Vec<LeaseRequest>) -> Option<()> {
-        let view = self.leader.borrow_and_update().clone();
-        let leader = view.leader?;
-        let mut client = self.peers.client(leader, &view.address, Lane::Control).ok()?;
+        let view = self.context.leader.borrow_and_update().clone();
+        let leader = view.leader.filter(|leader| *leader != self.context.id())?;
+        let mut client = self.context.peers.client(leader, &view.address, Lane::Control).ok()?;
         let mut count = 0;
         let taken = waiting.iter().take_while(|request| {
             count += request.ids.len();
@@ -219,14 +267,18 @@ impl Lessor {
         let batch: Vec<LeaseRequest> = waiting.drain(..taken.count().max(1)).collect();
         let ids = |renew: bool| batch.iter().filter(|r| r.renew == renew).flat_map(|r| r.ids.iter().copied()).collect();
         let request = pb::LeasesRequest {
-            header: self.peers.headers.to(leader),
-            timeout_ms: u32::try_from(self.timeout.as_millis()).unwrap_or(u32::MAX),
+            header: self.context.peers.headers.to(leader),
+            timeout_ms: u32::try_from(CALL_TIMEOUT.as_millis()).unwrap_or(u32::MAX),
             renew: ids(true),
             ask: ids(false),
         };
-        let answered = tokio::time::timeout(self.timeout, client.leases(request)).await;
-        let response = answered.ok().and_then(Result::ok).map(tonic::Response::into_inner);
-        let response = response.filter(|r| self.peers.headers.check(r.header.as_ref()).is_ok() && r.confirmed);
+        let answered = tokio::select! {
+            biased;
+            answered = tokio::time::timeout(CALL_TIMEOUT, client.leases(request)) => answered.ok(),
+            _ = self.context.leader.changed() => None,
+        };
+        let response = answered.and_then(Result::ok).map(tonic::Response::into_inner);
+        let response = response.filter(|r| self.context.peers.headers.check(r.header.as_ref()).is_ok() && r.confirmed);
         let Some(response) = response else {
             waiting.splice(..0, batch);
             return None;
@@ -268,8 +320,37 @@ impl LeaseEpoch {
                 Some(lease) => self.deadlines.insert(id, lease, now),
                 None => self.deadlines.remove(id),
             }
+            self.record(id);
         }
         self.known = leases.clone();
+    }
+
+    fn inherit(&mut self, last: &DeadlineTable) {
+        for (id, lease) in self.known.clone() {
+            if let Some(left) = last.left(id, lease.grant) {
+                self.deadlines.inherit(id, left, self.begun);
+                self.record(id);
+            }
+        }
+    }
+
+    /// Copies the deadline of a lease into the table for the voters, rounded up.
+    fn record(&mut self, id: i64) {
+        match self.deadlines.get(id) {
+            Some((grant, at)) => {
+                self.table.leases.insert(id, pb::LeaseDeadline { id, grant, deadline_ms: self.clock_ms(at) + 1 })
+            }
+            None => self.table.leases.remove(&id),
+        };
+    }
+
+    fn clock_ms(&self, time: Instant) -> u64 {
+        time.saturating_duration_since(self.begun).as_millis() as u64
+    }
+
+    /// When the next version is due; never without leases.
+    fn publish_at(&self) -> Option<Instant> {
+        (!self.known.is_empty()).then(|| self.published.map_or(self.begun, |at| at + PUBLISH_EVERY))
     }
 
     /// The remaining times of leases; `None` while one of them is expiring.

@@ -1,7 +1,12 @@
 //! Requests for the remaining times of leases, perhaps with a renewal.
 
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 use raft_state::store::LeaseTime;
 use tokio::sync::{mpsc, oneshot};
+
+use crate::leases::replication::DeadlineTable;
 
 /// A request about leases.
 pub(crate) struct LeaseRequest {
@@ -19,12 +24,14 @@ pub(crate) struct LeaseRequest {
 #[derive(Clone)]
 pub(crate) struct LeaseQueue {
     queue: mpsc::UnboundedSender<LeaseRequest>,
+    /// This member's copy of the leader's deadlines.
+    pub(crate) copy: Arc<Mutex<DeadlineTable>>,
 }
 
 impl LeaseQueue {
     pub(crate) fn new() -> (Self, mpsc::UnboundedReceiver<LeaseRequest>) {
         let (queue, requests) = mpsc::unbounded_channel();
-        (Self { queue }, requests)
+        (Self { queue, copy: Arc::default() }, requests)
     }
 
     /// Queues a request. The sender is dropped when this member stops, or, with `leader_only`, when it does not lead.

@@ -5,12 +5,13 @@
 use std::io;
 use std::path::Path;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use raft_log::codec;
 use tokio::sync::{oneshot, watch};
 
 use crate::environment::log_writer::{Done, LogWriter};
-use crate::log::entry::{StoredId, decode_entry, encode_entry, loaded_id, proposal_bytes, stored_id};
+use crate::log::entry::{StoredId, decode_entry, encode_entry, loaded_id, stored_id};
 use crate::log::writer_thread::WriterThread;
 use crate::types::{Entry, LeaderId, LogId, Vote};
 
@@ -87,20 +88,25 @@ impl LogDisk {
 
     /// Appends entries. `done` is called when they are durable, or with an error when they never will be.
     pub(crate) fn append(&self, entries: Vec<Entry>, done: impl FnOnce(io::Result<()>) + Send + 'static) {
-        let bytes = proposal_bytes(&entries);
-        self.writer.append(Box::new(move || entries.iter().map(encode_entry).collect()), bytes, Box::new(done));
+        self.writer.append(Box::new(move || entries.iter().map(encode_entry).collect()), Box::new(done));
     }
 
     pub(crate) async fn save_vote(&self, vote: Vote) -> io::Result<()> {
         let bytes = codec::encode(&(vote.leader_id.term, vote.leader_id.node_id, vote.committed));
         wait(|done| self.writer.save_vote(bytes, done)).await?;
-        self.recovered.lock().vote = Some(vote);
+        self.set_vote(vote);
         Ok(())
+    }
+
+    /// Sets the vote in memory alone.
+    pub(crate) fn set_vote(&self, vote: Vote) {
+        self.recovered.lock().vote = Some(vote);
     }
 
     /// Saves how far the log is committed, as a hint for the next start. Nobody waits for it.
     pub(crate) fn save_committed(&self, committed: &LogId) {
-        self.commits.send_replace(Some(committed.index));
+        let before = self.commits.send_replace(Some(committed.index));
+        assert!(before <= Some(committed.index), "the commit index falls from {before:?} to {committed}");
         self.writer.save_committed(codec::encode(&stored_id(committed)));
     }
 
@@ -108,18 +114,19 @@ impl LogDisk {
         wait(|done| self.writer.truncate_after(last.map_or(0, |index| index + 1), done)).await
     }
 
-    pub(crate) async fn purge(&self, upto: LogId) -> io::Result<()> {
+    /// Starts to delete the entries up to this one. The future ends when that is durable.
+    pub(crate) fn purge(&self, upto: LogId) -> BoxFuture<'static, io::Result<()>> {
         self.purged.send_replace(Some(upto));
-        wait(|done| self.writer.purge(upto.index + 1, codec::encode(&stored_id(&upto)), done)).await
+        wait(|done| self.writer.purge(upto.index + 1, codec::encode(&stored_id(&upto)), done))
     }
 }
 
-/// Starts a write and waits until it is durable.
-async fn wait(write: impl FnOnce(Done)) -> io::Result<()> {
+/// Starts a write. The future ends when it is durable.
+fn wait(write: impl FnOnce(Done)) -> BoxFuture<'static, io::Result<()>> {
     let (done, written) = oneshot::channel();
     // An error: the caller has stopped.
     write(Box::new(move |result| drop(done.send(result))));
-    written.await.map_err(|_| io::Error::other("the thread that writes the log is gone"))?
+    Box::pin(async { written.await.map_err(|_| io::Error::other("the thread that writes the log is gone"))? })
 }
 
 impl RecoveredLog {

@@ -18,15 +18,6 @@ pub(crate) fn entry_size(entry: &Entry) -> usize {
     }
 }
 
-/// The bytes of all proposals in some entries, before compression.
-pub(crate) fn proposal_bytes(entries: &[Entry]) -> usize {
-    let bytes = |entry: &Entry| match &entry.payload {
-        Payload::Normal(commands) => super::payload::expanded_length(&commands.0),
-        Payload::Blank | Payload::Membership(_) => 0,
-    };
-    entries.iter().map(bytes).sum()
-}
-
 /// A log entry on the disk. Its index is that of its record.
 #[derive(Serialize, Deserialize)]
 struct StoredEntry {

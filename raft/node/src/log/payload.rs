@@ -39,12 +39,6 @@ pub(crate) fn is_compressed(payload: &Bytes) -> bool {
     payload.starts_with(&COMPRESSED.to_le_bytes())
 }
 
-/// The length of a payload before it was compressed.
-pub(crate) fn expanded_length(payload: &[u8]) -> usize {
-    let prefix = payload.strip_prefix(&COMPRESSED.to_le_bytes()).and_then(<[u8]>::first_chunk);
-    prefix.map_or(payload.len(), |length| u32::from_le_bytes(*length) as usize)
-}
-
 /// `None` when it saves less than an eighth.
 fn compress(joined: &[u8]) -> Option<Bytes> {
     if joined.len() < COMPRESSED_MIN {
@@ -97,7 +91,6 @@ mod tests {
     fn join_and_split(parts: Vec<Bytes>) -> usize {
         let joined = join(parts.iter(), true);
         let length = joined.len();
-        assert_eq!(expanded_length(&joined), parts.iter().map(|part| 4 + part.len()).sum::<usize>());
         assert_eq!(split(joined), Some(parts));
         length
     }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 #[derive(Debug, Default)]
 pub(crate) struct PendingWrites {
     inner: Mutex<(u64, BTreeMap<u64, Instant>)>,
+    latest: Mutex<Duration>,
 }
 
 impl PendingWrites {
@@ -24,7 +25,19 @@ impl PendingWrites {
     /// A write is durable, or has failed. Returns how long it took.
     pub(crate) fn end(&self, ticket: u64) -> Duration {
         let begun = self.inner.lock().1.remove(&ticket);
-        begun.map(|at| at.elapsed()).unwrap_or_default()
+        let took = begun.map(|at| at.elapsed()).unwrap_or_default();
+        *self.latest.lock() = took;
+        took
+    }
+
+    /// How long the write took that ended last.
+    pub(crate) fn latest(&self) -> Duration {
+        *self.latest.lock()
+    }
+
+    /// The age of the oldest write in progress.
+    pub(crate) fn waiting(&self) -> Option<Duration> {
+        self.inner.lock().1.first_key_value().map(|(_, begun)| begun.elapsed())
     }
 
     /// How many writes have begun.

@@ -14,7 +14,6 @@ use parking_lot::Mutex;
 use planted_bugs::planted;
 
 use crate::environment::simulation::run_blocking;
-use crate::leader::LeaderContact;
 use crate::log::disk::LogDisk;
 use crate::log::entry::entry_size;
 use crate::log::pending_writes::PendingWrites;
@@ -32,7 +31,7 @@ const TRIM_EVERY: Duration = Duration::from_secs(1);
 const ENTRIES_MIN: usize = 64;
 
 /// The entries of one message to a follower, unless a single one is larger.
-const READ_BYTES_MAX: usize = 4 << 20;
+const READ_BYTES_MAX: usize = 1 << 20;
 
 /// The log of this member. Clones share it.
 #[derive(Clone)]
@@ -60,9 +59,9 @@ pub(crate) struct CacheTrimmer(Arc<Mutex<EntryCache>>);
 
 impl CacheTrimmer {
     /// Drops old durable entries for as long as the member runs. They would otherwise stay until newer ones fill the cache.
-    pub(crate) async fn run(self, leader_contact: Arc<LeaderContact>) {
+    pub(crate) async fn run(self) {
         loop {
-            leader_contact.sleep(TRIM_EVERY).await;
+            tokio::time::sleep(TRIM_EVERY).await;
             self.0.lock().trim();
         }
     }
@@ -74,6 +73,10 @@ impl EntryCache {
     }
 
     fn push(&mut self, entry: Entry) {
+        if let Some(last) = self.entries.back().map(|last| last.log_id) {
+            let next = entry.log_id;
+            assert!(next.index == last.index + 1 && next > last, "entry {next} does not follow {last}");
+        }
         self.bytes += entry_size(&entry);
         self.entries.push_back(entry);
     }
@@ -228,6 +231,13 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        let saved = self.disk.vote().map(|saved| saved.leader_id);
+        assert!(saved <= Some(vote.leader_id), "the vote falls from {saved:?} to {vote}");
+        // Raft needs only term and candidate on the disk. That the candidate has won is not worth two more syncs in each election.
+        if saved == Some(vote.leader_id) {
+            self.disk.set_vote(*vote);
+            return Ok(());
+        }
         let ticket = self.pending_writes.begin();
         let saved = self.disk.save_vote(*vote).await;
         self.pending_writes.end(ticket);
@@ -279,6 +289,8 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let after = last.map(|id| id.index);
+        let committed = *self.disk.commits().borrow();
+        assert!(after >= committed, "the log is truncated after {after:?}, but committed up to {committed:?}");
         let after = if planted!(LogTruncatedTooFar) { after.map(|index| index.saturating_sub(2)) } else { after };
         self.size.truncate(after);
         self.disk.truncate_after(after).await?;
@@ -288,12 +300,19 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         self.size.purge(upto.index);
-        {
+        let is_prefix = {
             let mut cache = self.cache.lock();
             while cache.first().is_some_and(|first| first <= upto.index) {
                 cache.pop_front();
             }
+            Some(upto.index) <= cache.durable.min(*self.disk.commits().borrow())
+        };
+        let purged = self.disk.purge(upto);
+        if !is_prefix {
+            return purged.await;
         }
-        self.disk.purge(upto).await
+        // The core sends no heartbeats while it waits here, and committed entries that outlive a crash do no harm.
+        tokio::spawn(async move { purged.await.inspect_err(|error| tracing::error!("purging the log: {error}")) });
+        Ok(())
     }
 }

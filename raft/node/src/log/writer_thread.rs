@@ -49,14 +49,9 @@ impl WriterThread {
         Ok((Self { log, jobs: Some(jobs), writer, committed: Mutex::default() }, recovered))
     }
 
-    /// Queues a write other than an append. These are rare, and left to the thread.
     fn submit(&self, job: impl FnOnce(&raft_log::Log) + Send + 'static) {
-        self.submit_sized(usize::MAX, job);
-    }
-
-    fn submit_sized(&self, bytes: usize, job: impl FnOnce(&raft_log::Log) + Send + 'static) {
         if let Some(jobs) = &self.jobs {
-            jobs.submit(Box::new(job), bytes);
+            jobs.submit(Box::new(job));
         }
     }
 }
@@ -74,10 +69,10 @@ impl LogWriter for WriterThread {
         self.log.scan(from, bytes_max)
     }
 
-    fn append(&self, records: Records, bytes: usize, done: Done) {
+    fn append(&self, records: Records, done: Done) {
         let done = Box::new(|written: Result<(), raft_log::Error>| done(written.map_err(io::Error::from)));
         let committed = self.committed.lock().take();
-        self.submit_sized(bytes, move |log| log.append(&records(), committed.as_deref(), done));
+        self.submit(move |log| log.append(&records(), committed.as_deref(), done));
     }
 
     fn save_vote(&self, vote: Vec<u8>, done: Done) {

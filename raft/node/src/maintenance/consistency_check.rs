@@ -19,7 +19,6 @@ use tokio::time::{Instant, timeout};
 use crate::election::successor::choose_successor_except;
 use crate::feature_level::FeatureLevels;
 use crate::fence::Fence;
-use crate::leader::LeaderContact;
 use crate::maintenance::disk_space::{DiskSpace, FreeSpace};
 use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::peer::connections::{Lane, Peers};
@@ -125,7 +124,6 @@ struct MemberReport {
 pub(crate) struct ConsistencyChecker {
     pub(crate) raft: Raft,
     pub(crate) peers: Arc<Peers>,
-    pub(crate) leader_contact: Arc<LeaderContact>,
     pub(crate) status: watch::Receiver<StoreStatus>,
     /// That of this member itself.
     pub(crate) responder: Arc<HashResponder>,
@@ -183,20 +181,10 @@ impl ConsistencyChecker {
         }
     }
 
-    /// Waits while the leader rests or is alone, and has applied nothing after an index. It wakes with the heartbeats.
+    /// Waits a little longer while nothing is applied after an index.
     async fn rest(&self, index: u64) {
-        if self.status.borrow().members.len() == 1 {
-            let mut applied = self.responder.applied.clone();
-            let _ = timeout(REST_DELAY, applied.wait_for(|applied| applied.index != index)).await;
-            return;
-        }
-        let until = Instant::now() + REST_DELAY;
-        while !self.leader_contact.rest_left().is_zero()
-            && self.responder.applied.borrow().index == index
-            && Instant::now() < until
-        {
-            let _ = timeout(CHECK_EVERY, self.leader_contact.pulse.notified()).await;
-        }
+        let mut applied = self.responder.applied.clone();
+        let _ = timeout(REST_DELAY, applied.wait_for(|applied| applied.index != index)).await;
     }
 
     /// Sets the feature level of the cluster, by what each other member reported last.

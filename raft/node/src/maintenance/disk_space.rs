@@ -51,7 +51,7 @@ impl DiskSpace {
     /// Checks for as long as the member runs.
     pub(crate) async fn watch(self: Arc<Self>, context: Context, faults: Option<Arc<Faults>>) {
         let id = context.id();
-        let Context { mut applied, status, leader_contact, .. } = context;
+        let Context { mut applied, status, .. } = context;
         let mut ticks = tokio::time::interval(CHECK_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -61,7 +61,7 @@ impl DiskSpace {
                 tokio::select! {
                     biased;
                     _ = applied.changed() => {}
-                    () = leader_contact.sleep(IDLE_PAUSE) => {}
+                    () = tokio::time::sleep(IDLE_PAUSE) => {}
                 }
             }
             let injected = faults.as_ref().and_then(|faults| faults.free_bytes(id));

@@ -57,13 +57,13 @@ pub(crate) fn responder(
 /// history.
 pub(crate) fn start(context: &Context, maintained: Maintained, responder: Arc<HashResponder>, store: Weak<dyn Store>) {
     let Maintained { log_size, log_cache, retention, scrubber } = maintained;
-    let Context { config, raft, peers, reader, applied, leader_contact, status, .. } = context.clone();
+    let Context { config, raft, peers, reader, applied, status, .. } = context.clone();
     tokio::spawn(snapshot_policy::run(context.clone(), log_size, retention));
     tokio::spawn(watch_progress::run(reader, applied));
-    tokio::spawn(log_cache.run(leader_contact.clone()));
+    tokio::spawn(log_cache.run());
     if let Some(scrubber) = scrubber {
         tokio::spawn(scrubber.run());
     }
-    tokio::spawn(ConsistencyChecker { raft, peers, leader_contact, status: status.clone(), responder }.run());
+    tokio::spawn(ConsistencyChecker { raft, peers, status: status.clone(), responder }.run());
     tokio::spawn(history_compaction::run(store, status, config.compaction));
 }

@@ -36,7 +36,7 @@ pub(crate) async fn run(context: Context, size: Arc<LogSize>, retention: LogRete
             tokio::select! {
                 biased;
                 _ = progress.changed() => {}
-                () = context.leader_contact.sleep(IDLE_PAUSE) => {}
+                () = tokio::time::sleep(IDLE_PAUSE) => {}
             }
         }
         ticks.tick().await;

@@ -66,6 +66,8 @@ pub struct MemberStatus {
     pub silent: Duration,
     /// What it waits for, or empty.
     pub note: String,
+    /// Its measurements and timeouts, if it has reported them.
+    pub timing: Option<pb::MemberTiming>,
 }
 
 /// Sends requests about the membership to the leader.
@@ -237,6 +239,7 @@ fn status_from(status: pb::ClusterStatus) -> ClusterStatus {
             matched_index: m.matched_index,
             silent: Duration::from_millis(m.silent_ms),
             note: m.note,
+            timing: m.timing,
         }
     };
     ClusterStatus {

@@ -64,6 +64,11 @@ impl AdminHandler {
             matched_index: matched_entries(&seen.metrics, *id),
             silent_ms: view.members.get(id).map_or(0, |seen| millis(seen.silent)),
             note: self.note(view, *id),
+            timing: if *id == view.leader {
+                Some(self.peers.timeouts.to_pb())
+            } else {
+                self.peers.followers.get(*id).report.timing
+            },
         });
         pb::ClusterStatus {
             leader: view.leader,

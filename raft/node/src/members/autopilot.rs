@@ -7,7 +7,6 @@ use raft_state::store::{MemberKind, StoreStatus};
 use tokio::sync::watch;
 
 use crate::config::Autopilot;
-use crate::leader::LeaderContact;
 use crate::members::autopilot_plan::next_change;
 use crate::members::membership_changes::{MembershipChanges, NotNow};
 use crate::members::observer::ClusterObserver;
@@ -23,7 +22,6 @@ pub(crate) async fn run(
     observer: Arc<ClusterObserver>,
     mut status: watch::Receiver<StoreStatus>,
     policy: Autopilot,
-    leader_contact: Arc<LeaderContact>,
 ) {
     loop {
         if status.wait_for(|status| status.leads).await.is_err() {
@@ -42,7 +40,7 @@ pub(crate) async fn run(
             // A notification from before this call ends the wait at once.
             () = changes.kind_changed.notified() => {}
             _ = status.wait_for(|status| status.members != members) => {}
-            () = leader_contact.sleep(if is_settled { SETTLED_CHECK_EVERY } else { CHECK_EVERY }) => {}
+            () = tokio::time::sleep(if is_settled { SETTLED_CHECK_EVERY } else { CHECK_EVERY }) => {}
         }
     }
 }

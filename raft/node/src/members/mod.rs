@@ -60,15 +60,15 @@ pub(crate) fn start(
     is_removed: Arc<AtomicBool>,
     closed: watch::Receiver<bool>,
 ) {
-    let Context { config, raft, peers, status, leader_contact, .. } = context.clone();
+    let Context { config, raft, peers, status, .. } = context.clone();
     let (changes, observer) = (admin.handler.changes.clone(), admin.handler.observer.clone());
-    tokio::spawn(autopilot::run(changes, observer, status.clone(), config.autopilot, leader_contact));
+    tokio::spawn(autopilot::run(changes, observer, status.clone(), config.autopilot));
     if peers.has_connections() {
         tokio::spawn(relocation::announce(admin.clone(), config.this_member(), status.clone()));
     }
     let configured = removal_check::configured_peers(&config);
     tokio::spawn(removal_check::watch(peers, configured, status, is_removed, closed));
     if let Some(members) = first_members {
-        tokio::spawn(bootstrap::form_cluster(raft, members, config.timing));
+        tokio::spawn(bootstrap::form_cluster(raft, members));
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use api_proto::peer::peer_client::PeerClient;
@@ -13,33 +12,24 @@ use raft_state::store::StoreStatus;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use crate::config::{PeerTls, Timing};
+use crate::config::PeerTls;
 use crate::environment::Environment;
 use crate::environment::faults::Faults;
-use crate::peer::acks::Acks;
 use crate::peer::address_book::AddressBook;
-use crate::peer::append_delay::FollowerRequests;
+use crate::peer::followers::Followers;
 use crate::peer::headers::MessageHeaders;
-use crate::peer::log_match::LogMatch;
 use crate::peer::pause::Pause;
 use crate::peer::stored_logs::StoredLogs;
+use crate::timeouts::{CALL_TIMEOUT, Timeouts};
 use crate::transport::channel::PeerChannel;
-use crate::transport::framing::client::KeepAlive;
 use crate::transport::link::{Ends, Link};
 use crate::transport::resolver::Resolver;
+use crate::transport::tls;
 use crate::transport::tls_channel::TlsChannel;
-use crate::transport::{socket, tls};
 use crate::types::LeaderId;
 
 /// A message may be this large: one log entry and what surrounds it.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
-
-/// The handshakes may take so many times as long as the TCP connection. Its lost packets are sent again soon, and to
-/// begin anew would take longer.
-const HANDSHAKE_TIMES: u32 = 4;
-
-/// Pings are so many times as far apart as one may take: each wakes both processes.
-const PING_TIMES: u32 = 4;
 
 /// Interval between log messages about the same refusal of a peer.
 const REPEAT_REFUSAL_AFTER: Duration = Duration::from_secs(30);
@@ -55,19 +45,12 @@ pub(crate) enum Lane {
     Forward,
     /// Snapshots.
     Bulk,
-    /// Read indexes that readers ask for by themselves. This connection is not served by Raft's threads.
-    DirectRead,
 }
 
 /// The other members: connections to them, and what this member knows of them.
 pub(crate) struct Peers {
     pub(crate) headers: MessageHeaders,
     tls: Mutex<watch::Receiver<PeerTls>>,
-    /// For the TCP connection alone; see [`HANDSHAKE_TIMES`].
-    connect_timeout: Duration,
-    keep_alive: Duration,
-    /// No longer than followers wait for a leader; see [`socket::set_user_timeout`].
-    unacknowledged_max: Duration,
     resolver: Resolver,
     faults: Option<Arc<Faults>>,
     environment: Option<Arc<dyn Environment>>,
@@ -75,14 +58,11 @@ pub(crate) struct Peers {
     channels: Mutex<Option<Channels>>,
     /// Notified when a connection that worked is gone.
     disconnected: Mutex<BTreeMap<(u64, Lane), Arc<Notify>>>,
-    replicated: Mutex<BTreeMap<u64, ReplicatedLog>>,
-    /// Which followers have answered this leader, and when.
-    pub(crate) acks: Acks,
-    /// What this leader's heartbeats say of its rest; 0 while it does not rest.
-    pub(crate) rest_ms: AtomicU32,
+    /// The last index that each peer has stored of the log of this member's latest term as the leader.
+    replicated: Mutex<BTreeMap<u64, (LeaderId, Option<u64>)>>,
+    pub(crate) timeouts: Arc<Timeouts>,
+    pub(crate) followers: Followers,
     pub(crate) pause: Pause,
-    pub(crate) follower_requests: FollowerRequests,
-    pub(crate) log_match: LogMatch,
     pub(crate) stored_logs: StoredLogs,
     refusals: Mutex<BTreeMap<u64, (String, Instant)>>,
     /// Where members listen. openraft's clients know only their addresses at the time when the clients were made.
@@ -95,18 +75,11 @@ type Channels = BTreeMap<(u64, Lane), (String, PeerChannel)>;
 /// A client of the peer protocol.
 pub(crate) type Client = PeerClient<PeerChannel>;
 
-/// How much of a leader's log a peer says that it has stored.
-#[derive(Clone, Copy)]
-struct ReplicatedLog {
-    leader: LeaderId,
-    upto: Option<u64>,
-}
-
 impl Peers {
     pub(crate) fn new(
         headers: MessageHeaders,
         tls: &watch::Receiver<PeerTls>,
-        timing: &Timing,
+        timeouts: Arc<Timeouts>,
         addresses: AddressBook,
         faults: Option<Arc<Faults>>,
         environment: Option<Arc<dyn Environment>>,
@@ -114,21 +87,15 @@ impl Peers {
         Self {
             headers,
             tls: Mutex::new(tls.clone()),
-            // No longer than an election timeout: a round of votes must not wait for an attempt that hangs.
-            connect_timeout: timing.election_max.max(Duration::from_millis(100)),
-            keep_alive: (timing.election_max * 4).max(Duration::from_millis(500)),
-            unacknowledged_max: socket::unacknowledged_max(timing),
             resolver: Resolver::default(),
             faults,
             environment,
             channels: Mutex::new(Some(Channels::new())),
             disconnected: Mutex::default(),
             replicated: Mutex::default(),
-            acks: Acks::default(),
-            rest_ms: AtomicU32::new(0),
+            timeouts,
+            followers: Followers::default(),
             pause: Pause::default(),
-            follower_requests: FollowerRequests::default(),
-            log_match: LogMatch::default(),
             stored_logs: StoredLogs::default(),
             refusals: Mutex::default(),
             addresses,
@@ -201,26 +168,22 @@ impl Peers {
         if let Some(environment) = &self.environment {
             return Ok(PeerChannel::Environment(environment.clone(), address.to_owned(), lane as usize));
         }
-        // A snapshot's call that has stalled must not hold up the next one, so that lane has HTTP/2's window for each call.
-        let config = tls::client_config(&self.tls.lock().borrow(), lane != Lane::Bulk).map_err(io::Error::other)?;
-        // The kernel's probes find a lost connection.
-        let keep_alive = KeepAlive { interval: self.keep_alive * PING_TIMES, timeout: self.keep_alive };
+        let config = tls::client_config(&self.tls.lock().borrow()).map_err(io::Error::other)?;
         let (ends, faults, address) = (self.ends(peer, lane), self.faults.clone(), address.to_owned());
-        // The receiver of a snapshot may be slow to take it.
-        let unacknowledged_max = if lane == Lane::Bulk { self.keep_alive * 2 } else { self.unacknowledged_max };
-        let (timeout, resolver) = (self.connect_timeout, self.resolver.clone());
+        let timeouts = self.timeouts.clone();
+        let resolver = self.resolver.clone();
         let revocations = self.headers.revocations.clone();
         Ok(PeerChannel::Tls(TlsChannel::new(move || {
             let (faults, address) = (faults.clone(), address.clone());
             let (disconnected, resolver) = (disconnected.clone(), resolver.clone());
             let (config, revocations) = (config.clone(), revocations.clone());
+            let timeouts = timeouts.clone();
             let connect = async move {
                 let addresses = resolver.resolve(&address).await?;
-                let link = tokio::time::timeout(timeout, Link::connect(&addresses, ends, faults)).await??;
-                socket::set_user_timeout(link.stream(), unacknowledged_max)?;
-                Box::pin(tls::connect(link.notifies(disconnected), config, &revocations, keep_alive)).await
+                let link = Link::connect(&addresses, ends, faults, timeouts).await?;
+                Box::pin(tls::connect(link.notifies(disconnected), config, &revocations)).await
             };
-            async move { tokio::time::timeout(timeout * HANDSHAKE_TIMES, connect).await? }.boxed()
+            async move { tokio::time::timeout(CALL_TIMEOUT, connect).await? }.boxed()
         })))
     }
 
@@ -228,24 +191,15 @@ impl Peers {
         Ends { from: self.headers.id, to: peer, carries_entries: lane == Lane::Replication }
     }
 
-    /// This member begins to send entries to a peer, as this leader.
-    pub(crate) fn begin_replication(&self, peer: u64, leader: LeaderId) {
-        let mut replicated = self.replicated.lock();
-        if replicated.get(&peer).is_none_or(|log| log.leader != leader) {
-            replicated.insert(peer, ReplicatedLog { leader, upto: None });
-        }
-    }
-
-    /// A peer says that it has stored the log up to this index.
-    pub(crate) fn set_stored(&self, peer: u64, upto: Option<u64>) {
-        if let Some(log) = self.replicated.lock().get_mut(&peer) {
-            log.upto = log.upto.max(upto);
-        }
+    /// A peer says that it has stored this leader's log up to an index.
+    pub(crate) fn set_stored(&self, peer: u64, leader: LeaderId, upto: Option<u64>) {
+        let stored = (leader, upto);
+        self.replicated.lock().entry(peer).and_modify(|known| *known = stored.max(*known)).or_insert(stored);
     }
 
     /// Whether a peer that reports a conflict at this index has lost entries that it had stored.
-    pub(crate) fn has_lost_entries(&self, peer: u64, conflict: u64) -> bool {
-        self.replicated.lock().get(&peer).is_some_and(|log| Some(conflict) <= log.upto)
+    pub(crate) fn has_lost_entries(&self, peer: u64, leader: LeaderId, conflict: u64) -> bool {
+        self.replicated.lock().get(&peer).is_some_and(|(of, upto)| *of == leader && Some(conflict) <= *upto)
     }
 
     /// Logs that a peer refuses this member or must be left alone: once, and again now and then.
@@ -266,11 +220,9 @@ impl Peers {
             return environment.is_refused(address).await;
         }
         let Ok(addresses) = self.resolver.resolve(address).await else { return false };
-        let connect = Link::connect(&addresses, self.ends(peer, Lane::Control), self.faults.clone());
-        match tokio::time::timeout(self.connect_timeout, connect).await {
-            Ok(Err(e)) => e.kind() == io::ErrorKind::ConnectionRefused,
-            _ => false,
-        }
+        let connect =
+            Link::connect(&addresses, self.ends(peer, Lane::Control), self.faults.clone(), self.timeouts.clone());
+        connect.await.is_err_and(|e| e.kind() == io::ErrorKind::ConnectionRefused)
     }
 }
 

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use api_proto::peer as pb;
 use openraft::StoredMembership as Stored;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendError, ConflictHint, TransferLeaderRequest, VoteRequest, VoteResponse,
+};
 use raft_state::store::{LeaseTime, MemberKind, RefusalReason, WriteRefusal};
 use tonic::Status;
 
@@ -138,9 +140,7 @@ pub(crate) fn append_request_to_pb(
         previous: request.prev_log_id.as_ref().map(log_id_to_pb),
         entries: request.entries.iter().map(entry_to_pb).collect(),
         committed: request.leader_commit.as_ref().map(log_id_to_pb),
-        heartbeat: false,
-        rest_ms: 0,
-        needs_no_answer: false,
+        ..pb::AppendRequest::default()
     }
 }
 
@@ -153,62 +153,39 @@ pub(crate) fn append_request_from_pb(request: pb::AppendRequest) -> Result<Appen
     })
 }
 
-type AppendResult = Result<Option<LogId>, StreamAppendError<TypeConfig>>;
+type AppendResult = openraft::raft::AppendResult<TypeConfig>;
 
-/// `end` is the last entry of the follower's log before this request, see `peer/log_match.rs`. Only a successful answer
-/// has it.
-pub(crate) fn append_result_to_pb(
-    result: AppendResult,
-    header: Option<pb::Header>,
-    end: Option<LogId>,
-) -> pb::AppendResponse {
+pub(crate) fn append_result_to_pb(result: AppendResult) -> pb::AppendResponse {
     use pb::append_response::Result as R;
-    let result = match result {
-        Ok(upto) => {
-            let (upto, end) = (upto.as_ref().map(log_id_to_pb), end.as_ref().map(log_id_to_pb));
-            R::Stored(pb::Stored { upto, end, received: None, allows_rest: true })
+    let mut response = pb::AppendResponse::default();
+    response.result = Some(match result {
+        Ok(upto) => R::Stored(pb::Stored { upto: upto.as_ref().map(log_id_to_pb), ..pb::Stored::default() }),
+        Err(AppendError::Conflict { log_id, hint }) => {
+            response.conflict_hint = hint.iter().flat_map(|hint| &hint.log_ids).map(log_id_to_pb).collect();
+            R::Conflict(log_id_to_pb(&log_id))
         }
-        Err(StreamAppendError::Conflict(at)) => R::Conflict(log_id_to_pb(&at)),
-        Err(StreamAppendError::HigherVote(vote)) => R::Higher(vote_to_pb(&vote)),
-    };
-    pb::AppendResponse { header, result: Some(result), skipped: 0 }
-}
-
-/// The last entry of the follower's log before the request that it answers.
-pub(crate) fn log_end_from_pb(response: &pb::AppendResponse) -> Option<LogId> {
-    match &response.result {
-        Some(pb::append_response::Result::Stored(stored)) => stored.end.as_ref().map(log_id_from_pb),
-        _ => None,
-    }
-}
-
-/// The answer to a heartbeat from a follower whose disk is still writing the log up to `received`.
-pub(crate) fn heartbeat_ack_to_pb(received: Option<LogId>, header: Option<pb::Header>) -> pb::AppendResponse {
-    // A member whose disk is busy allows no rest: the leader's watchdog needs to know how far it is.
-    let stored = pb::Stored { received: received.as_ref().map(log_id_to_pb), ..pb::Stored::default() };
-    pb::AppendResponse { header, result: Some(pb::append_response::Result::Stored(stored)), skipped: 0 }
-}
-
-/// Whether the leader may rest, as far as this follower is concerned.
-pub(crate) fn allows_rest_from_pb(response: &pb::AppendResponse) -> bool {
-    matches!(&response.result, Some(pb::append_response::Result::Stored(stored)) if stored.allows_rest)
-}
-
-/// The last entry that a follower has received, while its disk is still writing.
-pub(crate) fn received_end_from_pb(response: &pb::AppendResponse) -> Option<LogId> {
-    match &response.result {
-        Some(pb::append_response::Result::Stored(stored)) => stored.received.as_ref().map(log_id_from_pb),
-        _ => None,
-    }
+        Err(AppendError::HigherVote(vote)) => R::Higher(vote_to_pb(&vote)),
+    });
+    response
 }
 
 pub(crate) fn append_result_from_pb(response: pb::AppendResponse) -> Result<AppendResult, Status> {
     use pb::append_response::Result as R;
     Ok(match response.result.ok_or_else(|| malformed("a result"))? {
         R::Stored(stored) => Ok(stored.upto.as_ref().map(log_id_from_pb)),
-        R::Conflict(at) => Err(StreamAppendError::Conflict(log_id_from_pb(&at))),
-        R::Higher(vote) => Err(StreamAppendError::HigherVote(vote_from_pb(Some(&vote))?)),
+        R::Conflict(at) => {
+            let samples: Vec<LogId> = response.conflict_hint.iter().map(log_id_from_pb).collect();
+            let hint = (!samples.is_empty()).then(|| ConflictHint::new(samples));
+            Err(AppendError::Conflict { log_id: log_id_from_pb(&at), hint })
+        }
+        R::Higher(vote) => Err(AppendError::HigherVote(vote_from_pb(Some(&vote))?)),
     })
+}
+
+/// The report in an answer to a heartbeat. Releases up to 0.2 say only whether their disk is writing.
+pub(crate) fn report_from_pb(response: &pb::AppendResponse) -> pb::FollowerReport {
+    let is_writing = matches!(response.result, Some(pb::append_response::Result::Stored(it)) if it.received.is_some());
+    response.report.unwrap_or(pb::FollowerReport { writing_us: is_writing.then_some(0), ..Default::default() })
 }
 
 pub(crate) fn vote_request_to_pb(request: &VoteRequest<TypeConfig>, header: Option<pb::Header>) -> pb::VoteRequest {
@@ -216,14 +193,12 @@ pub(crate) fn vote_request_to_pb(request: &VoteRequest<TypeConfig>, header: Opti
         header,
         vote: Some(vote_to_pb(&request.vote)),
         last: request.last_log_id.as_ref().map(log_id_to_pb),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
 pub(crate) fn vote_request_from_pb(request: &pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, Status> {
-    let mut vote = VoteRequest::new(vote_from_pb(request.vote.as_ref())?, request.last.as_ref().map(log_id_from_pb));
-    vote.leadership_transfer = request.leadership_transfer;
-    Ok(vote)
+    Ok(VoteRequest::new(vote_from_pb(request.vote.as_ref())?, request.last.as_ref().map(log_id_from_pb)))
 }
 
 pub(crate) fn vote_response_to_pb(response: &VoteResponse<TypeConfig>, header: Option<pb::Header>) -> pb::VoteResponse {

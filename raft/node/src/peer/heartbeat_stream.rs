@@ -1,62 +1,73 @@
-//! The stream for heartbeats from this leader to one peer. It stays open, for opening a call costs more than all else
-//! about a heartbeat.
+//! The stream of heartbeats to one follower.
 //!
-//! openraft gives a heartbeat up when its answer takes longer than the heartbeat interval. Where the round trip is
-//! longer, no heartbeat would ever count as answered if each waited for its own answer. So each takes the latest answer
-//! that has arrived when it is sent. [`Acks`](crate::peer::acks::Acks) knows which request each answer belongs to.
+//! openraft sends a heartbeat only when the last one is answered, so one lost packet would silence the leader until TCP's timer runs
+//! out. An unanswered heartbeat is repeated here: the follower keeps hearing its leader, and TCP finds the loss in a round trip.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use api_proto::peer as pb;
+use planted_bugs::planted;
+use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
-use crate::peer::acks::{SendTime, UnansweredRequests};
-use crate::peer::connections::Client;
+use crate::peer::connections::{Client, Peers};
+use crate::peer::convert;
 use crate::peer::request_stream::RequestStream;
-use crate::types::LeaderId;
+use crate::timeouts::micros;
 
-/// A stream of heartbeats.
-pub(crate) struct HeartbeatStream {
-    leader: LeaderId,
-    stream: RequestStream<pb::AppendRequest, pb::AppendResponse>,
-    unanswered: UnansweredRequests,
-}
-
-/// An answer to a heartbeat.
-pub(crate) struct HeartbeatAck {
-    pub(crate) answer: pb::AppendResponse,
-    pub(crate) leader: LeaderId,
-    /// When the heartbeat was sent that it answers.
-    pub(crate) sent: SendTime,
-    /// Whether other heartbeats have been sent since.
-    pub(crate) is_late: bool,
-}
+/// An open stream of heartbeats. After an error or a refusal it must be dropped.
+pub(crate) struct HeartbeatStream(RequestStream<pb::AppendRequest, pb::AppendResponse>);
 
 impl HeartbeatStream {
-    /// Opens a stream for the heartbeats of one leader.
-    pub(crate) fn open(mut client: Client, leader: LeaderId) -> Self {
-        let stream = RequestStream::open(|requests| async move { client.append(requests).await });
-        Self { leader, stream, unanswered: UnansweredRequests::default() }
+    pub(crate) fn open(mut client: Client) -> Self {
+        Self(RequestStream::open(|requests| async move { client.append(requests).await }))
     }
 
-    /// Whether it was opened for this leader.
-    pub(crate) fn is_of(&self, leader: LeaderId) -> bool {
-        self.leader == leader
-    }
-
-    /// Sends a heartbeat.
-    pub(crate) fn send(&mut self, heartbeat: pb::AppendRequest, now: SendTime) -> Result<(), Status> {
-        self.stream.send(heartbeat)?;
-        self.unanswered.push(now);
-        Ok(())
-    }
-
-    /// Waits for the next answer.
-    pub(crate) async fn next(&mut self) -> Result<HeartbeatAck, Status> {
-        let answer = self.stream.next().await?;
-        self.ack(answer)
-    }
-
-    fn ack(&self, answer: pb::AppendResponse) -> Result<HeartbeatAck, Status> {
-        let sent = self.unanswered.pop(answer.skipped).ok_or_else(|| Status::internal("an answer to nothing"))?;
-        Ok(HeartbeatAck { answer, leader: self.leader, sent, is_late: !self.unanswered.is_empty() })
+    /// Sends a heartbeat and waits for its answer. Answers to earlier ones are skipped, because this one may confirm a read.
+    pub(crate) async fn exchange(
+        &mut self,
+        peers: &Peers,
+        peer: u64,
+        request: pb::AppendRequest,
+    ) -> Result<pb::AppendResponse, Status> {
+        let round_trip = peers.followers.get(peer).round_trip();
+        let interval = peers.timeouts.timing.heartbeat;
+        let repeat_after = (round_trip * 2).clamp(interval / 4, interval);
+        let heartbeat = || pb::AppendRequest {
+            heartbeat: true,
+            round_trip_us: micros(round_trip.max(peers.timeouts.round_trip())),
+            lacks_quorum: peers.followers.lacks_quorum.load(Ordering::Relaxed),
+            ..request.clone()
+        };
+        peers.pause.wait_while_silent().await;
+        let mut earlier = if planted!(OldAnswerConfirms) { 0 } else { self.0.unanswered() };
+        let sent = Instant::now();
+        self.0.send(heartbeat())?;
+        let mut repeat_at = sent + repeat_after;
+        // Counted in timeouts, which leaves out the time in which this process did not run.
+        let mut waited = Duration::ZERO;
+        loop {
+            let Ok(answer) = timeout_at(repeat_at, self.0.next()).await else {
+                repeat_at = Instant::now() + repeat_after;
+                waited += repeat_after;
+                peers.followers.update(peer, |follower| follower.record_wait(waited));
+                if !peers.pause.is_silent() {
+                    self.0.send(heartbeat())?;
+                }
+                continue;
+            };
+            let answer = answer?;
+            if matches!(answer.result, Some(pb::append_response::Result::Higher(_))) {
+                return Ok(answer);
+            }
+            if earlier == 0 {
+                let report = convert::report_from_pb(&answer);
+                peers.followers.update(peer, |follower| follower.record_answer(sent.elapsed(), report));
+                peers.followers.answered.notify_waiters();
+                return Ok(answer);
+            }
+            earlier -= 1;
+        }
     }
 }

@@ -7,17 +7,15 @@ use tokio::sync::watch;
 
 use crate::peer::connections::Peers;
 
-pub(crate) mod acks;
 pub(crate) mod address_book;
-pub(crate) mod append_delay;
 pub(crate) mod connections;
 pub(crate) mod convert;
 pub(crate) mod discovery;
+pub(crate) mod followers;
 pub(crate) mod headers;
 pub(crate) mod heartbeat_stream;
 pub(crate) mod hello;
 pub(crate) mod identity;
-pub(crate) mod log_match;
 pub(crate) mod network;
 pub(crate) mod pause;
 pub(crate) mod prewarm;

@@ -13,28 +13,26 @@ use openraft::alias::SnapshotOf;
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use raft_state::Keyring;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
 
 use crate::damage::DamageReporter;
 use crate::environment::state_storage::StateStorage;
+use crate::log::entry::entry_size;
 use crate::log::retention::LogRetention;
-use crate::peer::acks::{SendTime, UnansweredRequests};
 use crate::peer::connections::{Client, Lane, Peers};
-use crate::peer::heartbeat_stream::{HeartbeatAck, HeartbeatStream};
+use crate::peer::convert;
+use crate::peer::followers::BULK_BYTES;
+use crate::peer::heartbeat_stream::HeartbeatStream;
 use crate::peer::snapshot_transfer::{self, TransferError};
-use crate::peer::{append_delay, convert};
 use crate::state::checkpoint::Checkpoint;
+use crate::timeouts::CALL_TIMEOUT;
 use crate::types::{Address, LeaderId, TypeConfig, Vote};
-
-/// How long a heartbeat waits for its own answer when it has an earlier one. Without this wait a stream would stay behind for
-/// ever after one late answer, and the leader would never rest. It is far below the time after which openraft gives up.
-const CATCH_UP: Duration = Duration::from_millis(5);
 
 /// Makes a [`PeerNetwork`] for each peer.
 #[derive(Clone)]
@@ -78,7 +76,6 @@ impl PeerNetworkFactory {
             peer,
             address: node.peer.clone(),
             lane,
-            failures: 0,
             heartbeats: None,
         }
     }
@@ -109,13 +106,11 @@ pub(crate) struct PeerNetwork {
     peer: u64,
     address: String,
     lane: Lane,
-    /// How many streams in a row could not be opened.
-    failures: usize,
     /// The stream for heartbeats, until it fails.
     heartbeats: Option<HeartbeatStream>,
 }
 
-type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+type AppendResult = Result<openraft::raft::AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 impl PeerNetwork {
     fn client(&self, lane: Lane) -> Result<Client, Unreachable<TypeConfig>> {
@@ -126,119 +121,38 @@ impl PeerNetwork {
         self.peers.headers.to(self.peer)
     }
 
-    /// Waits after a stream that could not be opened. openraft waits only between requests of one stream.
-    async fn back_off(&mut self) {
-        if self.lane == Lane::Replication {
-            tokio::time::sleep(backoff().nth(self.failures).unwrap_or_default()).await;
-            self.failures += 1;
-        }
-    }
-
-    /// Sends a heartbeat. An open stream may have broken meanwhile: then another one is opened. openraft may drop this
-    /// future before there is an answer, and the stream stays.
+    /// Sends a heartbeat. An open stream may have broken meanwhile: then another one is opened.
     async fn send_heartbeat(&mut self, request: AppendEntriesRequest<TypeConfig>) -> AppendResult {
         let leader = request.vote.leader_id;
-        self.peers.begin_replication(self.peer, leader);
-        let (message, rest_ms) =
-            (convert::append_request_to_pb(request, self.header()), self.peers.rest_ms.load(Ordering::Relaxed));
-        let message = pb::AppendRequest { heartbeat: true, rest_ms, ..message };
-        if self.heartbeats.as_ref().is_some_and(|stream| stream.is_of(leader))
-            && let Ok(result) = self.send_on_stream(message.clone()).await
-        {
-            return Ok(result);
-        }
-        self.heartbeats = Some(HeartbeatStream::open(self.client(self.lane)?, leader));
-        self.send_on_stream(message).await
-    }
-
-    /// Sends a heartbeat on the open stream, and takes the latest answer that has arrived. The peer ends the stream
-    /// with its first refusal, so then it is dropped.
-    async fn send_on_stream(&mut self, message: pb::AppendRequest) -> AppendResult {
-        let (now, deadline) = (self.peers.acks.now(), Instant::now() + CATCH_UP);
-        let Some(stream) = &mut self.heartbeats else {
-            return Err(self.unreachable(&Status::unavailable("no stream is open")));
-        };
-        let mut ack = match stream.send(message, now) {
-            Ok(()) => stream.next().await,
-            Err(status) => Err(status),
-        };
-        let result = loop {
-            let is_late = ack.as_ref().is_ok_and(|ack| ack.is_late);
-            let result = ack.map_err(|s| self.unreachable(&s)).and_then(|ack| self.take_heartbeat_ack(ack));
-            let stream = self.heartbeats.as_mut().filter(|_| is_late && matches!(result, Ok(Ok(_))));
-            let Some(stream) = stream else { break result };
-            match timeout_at(deadline, stream.next()).await {
-                Ok(next) => ack = next,
-                Err(_) => break result,
+        let message = convert::append_request_to_pb(request, self.header());
+        loop {
+            let is_new = self.heartbeats.is_none();
+            let mut stream = match self.heartbeats.take() {
+                Some(stream) => stream,
+                None => HeartbeatStream::open(self.client(self.lane)?),
+            };
+            match stream.exchange(&self.peers, self.peer, message.clone()).await {
+                Ok(answer) => {
+                    let result = self.take_answer(answer, leader)?;
+                    self.heartbeats = result.is_ok().then_some(stream);
+                    return Ok(result);
+                }
+                Err(status) if is_new => return Err(self.unreachable(&status)),
+                Err(_) => {}
             }
-        };
-        if !matches!(result, Ok(Ok(_))) {
-            self.heartbeats = None;
         }
-        result
     }
 
-    fn take_heartbeat_ack(&self, ack: HeartbeatAck) -> AppendResult {
-        let received = convert::received_end_from_pb(&ack.answer).map(|end| end.index);
-        let allows_rest = convert::allows_rest_from_pb(&ack.answer);
-        let result = self.take_answer(ack.answer, Some((ack.leader, ack.sent)))?;
-        if allows_rest {
-            self.peers.acks.allow_rest(self.peer, ack.leader, ack.sent);
-        }
-        self.peers.acks.set_received(self.peer, ack.leader, received);
-        if ack.is_late && matches!(result, Err(StreamAppendError::Conflict(_))) {
-            // openraft would take it for the answer to a later request, after which the peer may have more of the log.
-            return Err(self.unreachable(&Status::aborted("a conflict of before")));
-        }
-        Ok(result)
-    }
-
-    /// Takes an answer to a request that was sent as this leader at that time.
-    fn take_answer(&self, answer: pb::AppendResponse, request: Option<(LeaderId, SendTime)>) -> AppendResult {
+    /// Checks an answer to this leader. A peer that has lost entries has also forgotten its vote. openraft would take that for a bug
+    /// of its own, and panic. Here the peer counts as unreachable until it rejoins as a new member.
+    fn take_answer(&self, answer: pb::AppendResponse, leader: LeaderId) -> AppendResult {
         self.check(answer.header.as_ref())?;
-        let end = convert::log_end_from_pb(&answer);
-        let mut result = convert::append_result_from_pb(answer).map_err(|s| self.unreachable(&s))?;
-        if let (Ok(upto), Some(end), Some((leader, _))) = (&mut result, end, request)
-            && Some(end) > *upto
-            && self.peers.log_match.has_entry(leader, &end)
-        {
-            *upto = Some(end);
-        }
-        self.check_stored(&result)?;
-        // A peer that lacks entries follows too.
-        if let (Ok(_) | Err(StreamAppendError::Conflict(_)), Some((leader, sent))) = (&result, request) {
-            self.peers.acks.record(self.peer, leader, sent);
-        }
-        Ok(result)
-    }
-
-    async fn request_vote(
-        &self,
-        request: VoteRequest<TypeConfig>,
-        is_pre_vote: bool,
-    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let mut client = self.client(Lane::Control)?;
-        if !is_pre_vote {
-            self.peers.log_match.set_candidacy(request.vote.leader_id, request.last_log_id);
-        }
-        let request = convert::vote_request_to_pb(&request, self.header());
-        let response = if is_pre_vote { client.pre_vote(request).await } else { client.vote(request).await };
-        let response = response.map_err(|s| self.unreachable(&s))?.into_inner();
-        self.check(response.header.as_ref())?;
-        convert::vote_response_from_pb(&response).map_err(|s| self.unreachable(&s))
-    }
-
-    fn check(&self, header: Option<&pb::Header>) -> Result<(), RPCError<TypeConfig>> {
-        self.peers.headers.check(header).map(drop).map_err(|s| self.unreachable(&s))
-    }
-
-    /// Checks that a peer still has what it had stored. One that lost entries has also forgotten its vote. openraft
-    /// would take that for a bug of its own, and panic. Here the peer counts as unreachable until it rejoins as a new
-    /// member.
-    fn check_stored(&self, result: &StreamAppendResult<TypeConfig>) -> Result<(), RPCError<TypeConfig>> {
-        match result {
-            Ok(upto) => self.peers.set_stored(self.peer, upto.map(|id| id.index)),
-            Err(StreamAppendError::Conflict(at)) if self.peers.has_lost_entries(self.peer, at.index) => {
+        let result = convert::append_result_from_pb(answer).map_err(|s| self.unreachable(&s))?;
+        match &result {
+            Ok(upto) => self.peers.set_stored(self.peer, leader, upto.map(|id| id.index)),
+            Err(AppendError::Conflict { log_id, .. })
+                if self.peers.has_lost_entries(self.peer, leader, log_id.index) =>
+            {
                 let what = format!(
                     "the disk of the member at {} went back in time: it has lost entries that it had stored, and is left alone until it begins anew under another id",
                     self.address
@@ -249,7 +163,27 @@ impl PeerNetwork {
             }
             Err(_) => {}
         }
-        Ok(())
+        Ok(result)
+    }
+
+    async fn request_vote(
+        &self,
+        request: VoteRequest<TypeConfig>,
+        is_pre_vote: bool,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let mut client = self.client(Lane::Control)?;
+        let request = convert::vote_request_to_pb(&request, self.header());
+        let call = async { if is_pre_vote { client.pre_vote(request).await } else { client.vote(request).await } };
+        // Pre-votes are repeated, and would pile up at a stopped process. A vote takes as long as the voter's disk.
+        let response = timeout(if is_pre_vote { CALL_TIMEOUT } else { Duration::MAX }, call).await;
+        let response = response.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")));
+        let response = response.map_err(|s| self.unreachable(&s))?.into_inner();
+        self.check(response.header.as_ref())?;
+        convert::vote_response_from_pb(&response).map_err(|s| self.unreachable(&s))
+    }
+
+    fn check(&self, header: Option<&pb::Header>) -> Result<(), RPCError<TypeConfig>> {
+        self.peers.headers.check(header).map(drop).map_err(|s| self.unreachable(&s))
     }
 
     fn unreachable(&self, status: &Status) -> RPCError<TypeConfig> {
@@ -270,15 +204,11 @@ fn backoff() -> impl Iterator<Item = Duration> + Send {
 impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     type SnapshotData = Checkpoint;
 
-    async fn append_entries(
-        &mut self,
-        request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    async fn append_entries(&mut self, request: AppendEntriesRequest<TypeConfig>, option: RPCOption) -> AppendResult {
         let answers = self.stream_append(Box::pin(futures::stream::iter([request])), option).await?;
         let first = { answers }.next().await;
         match first {
-            Some(result) => result.map(AppendEntriesResponse::from),
+            Some(result) => result,
             None => Err(RPCError::Network(NetworkError::from_string("the peer ended the stream without an answer"))),
         }
     }
@@ -298,38 +228,35 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             });
             return Box::pin(async move { Ok(answers.boxed()) });
         }
-        let (header, peers, peer) = (self.header(), self.peers.clone(), self.peer);
+        let header = self.header();
+        let peers = self.peers.clone();
         // Each stream belongs to one leader.
-        let sent = Arc::new((UnansweredRequests::default(), OnceLock::new()));
-        let sending = sent.clone();
-        let (progress, subscription) = (append_delay::Progress::default(), peers.follower_requests.subscribe(peer));
-        let input = Box::pin(append_delay::coalesce(input, progress.clone(), subscription));
+        let leader = Arc::new(OnceLock::new());
+        let sender = leader.clone();
         let mut has_had_entries = false;
         let requests = self.peers.pause.gate(input).map(move |request| {
-            let leader = *sending.1.get_or_init(|| request.vote.leader_id);
-            peers.begin_replication(peer, leader);
-            sending.0.push(peers.acks.now());
+            sender.get_or_init(|| request.vote.leader_id);
+            if request.entries.iter().map(entry_size).sum::<usize>() >= BULK_BYTES {
+                *peers.followers.bulk_sent.lock() = Some(Instant::now());
+            }
             // The answer to the last entries says all that the answer to their commit would.
             let needs_no_answer = has_had_entries && request.entries.is_empty();
             has_had_entries |= !request.entries.is_empty();
-            pb::AppendRequest { needs_no_answer, ..convert::append_request_to_pb(request, header.clone()) }
+            let lacks_quorum = peers.followers.lacks_quorum.load(Ordering::Relaxed);
+            pb::AppendRequest {
+                needs_no_answer,
+                lacks_quorum,
+                ..convert::append_request_to_pb(request, header.clone())
+            }
         });
         Box::pin(async move {
-            let mut client = self.client(self.lane)?;
-            let response = match client.append(requests).await {
-                Ok(response) => response,
-                Err(status) => {
-                    self.back_off().await;
-                    return Err(self.unreachable(&status));
-                }
-            };
-            self.failures = 0;
             let network = &*self;
+            let response = network.client(network.lane)?.append(requests).await.map_err(|s| network.unreachable(&s))?;
             let answers = response.into_inner().map(move |answer| {
                 let answer = answer.map_err(|s| network.unreachable(&s))?;
-                let request = sent.1.get().copied().zip(sent.0.pop(answer.skipped));
-                let result = network.take_answer(answer, request)?;
-                Ok(result.map(|end| progress.acknowledge(end)))
+                let leader =
+                    leader.get().ok_or_else(|| network.unreachable(&Status::internal("an answer to nothing")))?;
+                network.take_answer(answer, *leader)
             });
             Ok(answers.boxed())
         })
@@ -359,6 +286,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let client = self.client(Lane::Bulk)?;
+        // openraft also keeps offering a snapshot to a member that is gone.
+        let followers = &self.peers.followers;
+        let _sending = followers.get(self.peer).has_answered_within(CALL_TIMEOUT).then(|| followers.snapshots.clone());
         let checkpoint = snapshot.snapshot.clone();
         let retained = self.retention.keep_after(snapshot.meta.last_log_id.map_or(0, |last| last.index));
         let send = async move {

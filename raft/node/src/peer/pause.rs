@@ -1,7 +1,13 @@
 //! What a leader holds back so that another member can be elected.
 
+use std::time::Duration;
+
 use futures::{Stream, StreamExt};
 use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// A member that gave way does not take leadership back for this long: its fault may not show while it follows.
+const DECLINE_FOR: Duration = Duration::from_secs(60);
 
 /// The reasons for which this member, as the leader, sends less.
 #[derive(Default)]
@@ -13,6 +19,8 @@ struct Reasons {
     election: bool,
     /// No entries are sent: one that reached the successor's neighbours first would cost it their votes.
     hand_over: bool,
+    /// When this member last gave way because of a fault, or to stop.
+    gave_way: Option<Instant>,
 }
 
 /// Holds entries back until it is dropped.
@@ -34,12 +42,22 @@ impl Pause {
         self.0.send_if_modified(|reasons| std::mem::replace(&mut reasons.election, is_silent) != is_silent);
     }
 
-    /// Begins a hand-over when no other is under way: two successors would split the votes.
-    pub(crate) async fn for_hand_over(&self) -> HandOverGuard<'_> {
-        while !self.0.send_if_modified(|reasons| !std::mem::replace(&mut reasons.hand_over, true)) {
-            drop(self.0.subscribe().wait_for(|reasons| !reasons.hand_over).await);
-        }
+    pub(crate) async fn wait_while_silent(&self) {
+        drop(self.0.subscribe().wait_for(|reasons| !reasons.election).await);
+    }
+
+    pub(crate) fn for_hand_over(&self) -> HandOverGuard<'_> {
+        self.0.send_modify(|reasons| reasons.hand_over = true);
         HandOverGuard(self)
+    }
+
+    /// Keeps leadership from returning to this member because of its priority.
+    pub(crate) fn decline_leadership(&self) {
+        self.0.send_modify(|reasons| reasons.gave_way = Some(Instant::now()));
+    }
+
+    pub(crate) fn declines_leadership(&self) -> bool {
+        self.0.borrow().gave_way.is_some_and(|at| at.elapsed() < DECLINE_FOR)
     }
 
     /// Holds requests of replication back while there is a reason.
@@ -68,21 +86,11 @@ mod tests {
         assert_eq!(sent.next().now_or_never(), Some(Some(1)));
         pause.set_silent(true);
         assert_eq!(sent.next().now_or_never(), None);
-        let hand_over = pause.for_hand_over().await;
+        let hand_over = pause.for_hand_over();
         pause.set_silent(false);
         assert_eq!(sent.next().now_or_never(), None);
         assert!(!pause.is_silent(), "heartbeats go on during a hand-over");
         drop(hand_over);
         assert_eq!(sent.collect::<Vec<_>>().now_or_never(), Some(vec![2, 3]), "no request is lost");
-    }
-
-    #[tokio::test]
-    async fn hand_overs_take_turns() {
-        let pause = Pause::default();
-        let first = pause.for_hand_over().await;
-        let mut second = pin!(pause.for_hand_over());
-        assert!(second.as_mut().now_or_never().is_none());
-        drop(first);
-        assert!(second.now_or_never().is_some());
     }
 }

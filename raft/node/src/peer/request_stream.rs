@@ -40,6 +40,7 @@ impl<Q, A: Send + 'static> RequestStream<Q, A> {
         let call = call(UnboundedReceiverStream::new(outgoing));
         tokio::spawn(async move {
             let answers = tokio::select! {
+                biased;
                 answers = call => answers,
                 () = opened.closed() => return,
             };
@@ -57,6 +58,10 @@ impl<Q, A: Send + 'static> RequestStream<Q, A> {
         self.requests.send(request).map_err(|_| ended())?;
         self.unanswered += 1;
         Ok(())
+    }
+
+    pub(crate) fn unanswered(&self) -> usize {
+        self.unanswered
     }
 
     /// Waits for the next answer.

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
@@ -16,12 +17,10 @@ use crate::config::Limits;
 use crate::feature_level::{Feature, FeatureLevels};
 use crate::log::payload;
 use crate::metrics::{Metrics, increment};
-use crate::peer::append_delay::{FollowerRequests, OpenProposal};
 use crate::propose::pacing::{BatchPacing, PacingPolicy};
 use crate::raft::Raft;
-use crate::read::pair::partners;
 use crate::state::pending_proposals::PendingProposals;
-use crate::types::Commands;
+use crate::types::{Commands, RaftMetrics, is_quorum};
 
 /// Entries that are not committed yet, at most. Other proposals gather meanwhile for the next entry: with one in
 /// flight, a proposal waits for up to two round trips; with many, batches are small and fsyncs frequent.
@@ -64,8 +63,7 @@ pub(crate) struct ResultSender {
 pub(crate) enum Origin {
     /// This member, where it is pending.
     Own(Arc<PendingProposals>),
-    /// A follower, which gets entries and commits at once until the result is sent.
-    Follower { id: u64, _open: OpenProposal },
+    Follower,
 }
 
 impl ResultSender {
@@ -73,7 +71,7 @@ impl ResultSender {
     fn begin_attempt(&self) -> bool {
         match &self.origin {
             Origin::Own(pending) => pending.begin_attempt(self.ticket),
-            Origin::Follower { .. } => true,
+            Origin::Follower => true,
         }
     }
 
@@ -101,16 +99,21 @@ pub(crate) async fn run(
     limits: Limits,
     metrics: Arc<Metrics>,
     levels: Arc<FeatureLevels>,
-    follower_requests: FollowerRequests,
+    write_lease: Duration,
 ) {
-    let slots = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT));
+    let slots = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT * super::pacing::knob(2) as usize / 3));
     let mut pacing = BatchPacing::new(PACING);
     let is_pressure_high = || metrics.is_cpu_pressure_high.load(Ordering::Relaxed);
     let mut left_over = None;
+    let mut progress = raft.metrics();
     loop {
         let first = if left_over.is_some() { left_over.take() } else { queue.recv().await };
         let Some(first) = first else { return };
         let Ok(slot) = slots.clone().acquire_owned().await else { return };
+        // openraft refuses writes until a quorum has answered, and followers would send theirs again and again.
+        if awaits_quorum(&progress.borrow_watched(), write_lease) {
+            drop(progress.wait_until(|now| !awaits_quorum(now, write_lease)).await);
+        }
         let mut batch = vec![first];
         let mut bytes = batch[0].encoded.len();
         while let Some(proposal) = pacing.next(&mut queue, batch.len(), is_pressure_high).await {
@@ -135,7 +138,6 @@ pub(crate) async fn run(
         let mut results: Vec<ResultSender> = batch.into_iter().map(|proposal| proposal.result).collect();
         metrics.batch_proposals.record(results.len() as u64);
         let round = pacing.begin_round(results.len());
-        follower_requests.announce_entry(is_of_one_partner(&raft, &results));
         let (responder, committed, completed) = ProgressResponder::new();
         let started = Instant::now();
         if raft.client_write_ff(Commands(payload), Some(responder)).await.is_err() {
@@ -163,11 +165,11 @@ pub(crate) async fn run(
     }
 }
 
-/// Whether an entry has just one proposal, of a follower that is a quorum together with this member.
-fn is_of_one_partner(raft: &Raft, results: &[ResultSender]) -> bool {
-    let [ResultSender { origin: Origin::Follower { id, .. }, .. }] = results else { return false };
-    let membership = raft.metrics().borrow_watched().membership_config.clone();
-    partners(*raft.node_id(), membership.membership().get_joint_config()).contains(id)
+/// Whether this member leads, and no quorum has answered it within the lease.
+fn awaits_quorum(now: &RaftMetrics, lease: Duration) -> bool {
+    now.state == ServerState::Leader
+        && now.last_quorum_acked.is_none_or(|at| openraft::Instant::elapsed(&*at) >= lease)
+        && !is_quorum(&now.membership_config, |id| *id == now.id)
 }
 
 /// The span from the proposal of an entry to its commit, for one of the proposals that share the entry.

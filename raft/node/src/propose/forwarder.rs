@@ -117,6 +117,13 @@ impl Forwarder {
     }
 }
 
+impl Drop for Forwarder {
+    /// What has not been sent yet goes to the next leader alone.
+    fn drop(&mut self) {
+        self.unanswered.lock().slots.close();
+    }
+}
+
 /// Sends proposals, and takes their results, until the queue is closed or the stream breaks.
 async fn forward(
     peers: &Peers,

@@ -37,7 +37,7 @@ pub(crate) fn start(
     queued: mpsc::UnboundedReceiver<QueuedProposal>,
     levels: Arc<FeatureLevels>,
 ) {
-    let Context { raft, config, metrics, peers, .. } = context.clone();
-    tokio::spawn(batch::run(raft, queued, config.limits, metrics, levels, peers.follower_requests.clone()));
+    let Context { raft, config, metrics, .. } = context.clone();
+    tokio::spawn(batch::run(raft, queued, config.limits, metrics, levels, config.timing.write_lease()));
     tokio::spawn(router.run());
 }

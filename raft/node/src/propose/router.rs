@@ -19,14 +19,11 @@ use crate::state::pending_proposals::PendingProposals;
 /// How long until a refused proposal is sent again, unless the leader changes first.
 const RETRY_AFTER: Duration = Duration::from_millis(5);
 
-/// A proposal that was accepted, and is not applied here after so long, is sent again.
-const RESEND_AFTER: Duration = Duration::from_secs(1);
-
 /// Takes new proposals that are pending, by their first sequence number.
 pub(crate) type ProposalQueue = BurstSender<u64>;
 
-/// Routes new proposals, and those that were refused. A proposal may be sent many times;
-/// its ids make sure that it is applied once.
+/// Routes new proposals, and those that were refused. A proposal is sent again only when its last attempt has ended or the
+/// leader has changed. Its ids make sure that it is applied once.
 pub(crate) struct Router {
     id: u64,
     pending: Arc<PendingProposals>,
@@ -39,8 +36,6 @@ pub(crate) struct Router {
     /// New proposals, by their first sequence number.
     new: mpsc::UnboundedReceiver<Vec<u64>>,
     refused: BTreeSet<u64>,
-    /// [`RESEND_AFTER`], except in tests.
-    resend_after: Duration,
 }
 
 impl Router {
@@ -54,16 +49,15 @@ impl Router {
     ) -> (Self, ProposalQueue) {
         let (result_sender, results) = mpsc::unbounded_channel();
         let (queue, new) = burst::channel();
-        let (refused, resend_after) = (BTreeSet::new(), RESEND_AFTER);
-        let router =
-            Self { id, pending, peers, leader, batch, metrics, result_sender, results, new, refused, resend_after };
+        let refused = BTreeSet::new();
+        let router = Self { id, pending, peers, leader, batch, metrics, result_sender, results, new, refused };
         (router, queue)
     }
 
     /// Runs until every [`ProposalQueue`] is dropped.
     pub(crate) async fn run(mut self) {
         let mut route = self.route();
-        let mut retry_at = Instant::now() + self.resend_after;
+        let mut retry_at = Instant::now();
         let mut new = Vec::new();
         loop {
             tokio::select! {
@@ -74,30 +68,26 @@ impl Router {
                         return;
                     }
                     route = self.route();
-                    self.refused.clear();
                     self.send_all(&mut route);
-                    retry_at = Instant::now() + self.resend_after;
                 }
                 // A snapshot has replaced entries. The proposals in them get their outcomes when they are sent again.
                 () = self.pending.skipped() => self.send_all(&mut route),
-                () = tokio::time::sleep_until(retry_at) => {
-                    if self.refused.is_empty() {
-                        self.resend_old(&mut route);
-                    } else {
-                        if route.is_broken() {
-                            route = self.route();
-                        }
-                        for first in std::mem::take(&mut self.refused) {
-                            increment(&self.metrics.propose_retries);
-                            self.send(&mut route, first);
-                        }
-                    }
-                    retry_at = Instant::now() + self.resend_after;
-                }
                 Some((first, result)) = self.results.recv() => {
                     if result != LogResult::Committed && self.pending.encoded(first).is_some() {
+                        if self.refused.is_empty() {
+                            retry_at = Instant::now() + RETRY_AFTER;
+                        }
                         self.refused.insert(first);
-                        retry_at = retry_at.min(Instant::now() + RETRY_AFTER);
+                    }
+                }
+                () = tokio::time::sleep_until(retry_at), if !self.refused.is_empty() => {
+                    if route.is_broken() {
+                        route = self.route();
+                        self.send_all(&mut route);
+                    }
+                    for first in std::mem::take(&mut self.refused) {
+                        increment(&self.metrics.propose_retries);
+                        self.send(&mut route, first);
                     }
                 }
                 count = self.new.recv_many(&mut new, 1024) => {
@@ -112,8 +102,10 @@ impl Router {
         }
     }
 
-    /// The route to the current leader.
+    /// A new route to the current leader. All proposals must be sent on it: the results of the last route are dropped.
     fn route(&mut self) -> Route {
+        (self.result_sender, self.results) = mpsc::unbounded_channel();
+        self.refused.clear();
         let view = self.leader.borrow_and_update().clone();
         match view.leader {
             Some(leader) if leader == self.id => Route::Local,
@@ -146,14 +138,6 @@ impl Router {
             self.send(route, first);
         }
     }
-
-    /// Sends again what has been pending for long.
-    fn resend_old(&self, route: &mut Route) {
-        for first in self.pending.waiting_longer_than(self.resend_after) {
-            increment(&self.metrics.propose_retries);
-            self.send(route, first);
-        }
-    }
 }
 
 enum Route {
@@ -177,12 +161,11 @@ mod tests {
     use raft_state::Command;
 
     use super::*;
-    use crate::config::{PeerTls, Timing};
+    use crate::config::PeerTls;
     use crate::peer::address_book::AddressBook;
     use crate::peer::headers::MessageHeaders;
 
     const OWN: u64 = 1;
-    const NEVER: Duration = Duration::from_secs(3600);
     /// Longer than anything here takes, on the slowest machine.
     const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -191,12 +174,11 @@ mod tests {
         let pending = Arc::new(PendingProposals::new(7));
         let headers = MessageHeaders { id: OWN, ..MessageHeaders::default() };
         let tls = watch::Sender::new(PeerTls::default()).subscribe();
-        let peers = Peers::new(headers, &tls, &Timing::default(), AddressBook::default(), None, None);
+        let peers = Peers::new(headers, &tls, Arc::default(), AddressBook::default(), None, None);
         let view = LeaderView { term: 1, leader: Some(OWN), address: String::new() };
         let (_leader, leader) = watch::channel(view);
         let (batch, mut queued) = mpsc::unbounded_channel();
-        let (mut router, queue) = Router::new(OWN, pending.clone(), Arc::new(peers), leader, batch, Arc::default());
-        router.resend_after = NEVER;
+        let (router, queue) = Router::new(OWN, pending.clone(), Arc::new(peers), leader, batch, Arc::default());
         tokio::spawn(router.run());
         let encode = |_, _: &[Command]| Ok::<_, Infallible>(Bytes::from_static(b"x"));
         let added = pending.add(&[Command::Compact { revision: 1 }], None, encode);

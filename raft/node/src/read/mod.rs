@@ -7,24 +7,13 @@ use crate::log::pending_writes::PendingWrites;
 use crate::read::pair::Standings;
 use crate::read::read_index::ReadIndexConfirmer;
 
-pub(crate) mod direct_reads;
 pub(crate) mod pair;
 pub(crate) mod read_index;
 pub(crate) mod readiness;
 
 /// What confirms read indexes, for this member and for followers that ask it.
 pub(crate) fn confirmer(context: &Context, writes: Arc<PendingWrites>) -> ReadIndexConfirmer {
-    let timeout = context.attempt_timeout();
     let Context { raft, peers, leader, metrics, .. } = context.clone();
     let standings = Standings::new(raft.clone(), writes);
-    ReadIndexConfirmer {
-        raft,
-        standings,
-        peers,
-        leader,
-        metrics,
-        timeout,
-        is_quiet: Arc::default(),
-        last_crowd: Arc::default(),
-    }
+    ReadIndexConfirmer { raft, standings, peers, leader, metrics }
 }

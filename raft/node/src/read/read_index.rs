@@ -1,7 +1,6 @@
 //! ReadIndex: the log index that a linearizable read must wait for, confirmed by a quorum, for many reads at a time.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{iter, mem};
 
@@ -9,7 +8,6 @@ use api_proto::peer as pb;
 use futures::FutureExt;
 use openraft::ReadPolicy;
 use openraft::async_runtime::watch::WatchReceiver;
-use parking_lot::Mutex;
 use planted_bugs::planted;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -18,30 +16,24 @@ use crate::burst::{self, BurstSender};
 use crate::cpu_pressure;
 use crate::leader::LeaderView;
 use crate::metrics::Metrics;
-use crate::peer::acks::SendTime;
 use crate::peer::connections::{Lane, Peers};
 use crate::peer::convert;
 use crate::peer::request_stream::RequestStream;
 use crate::propose::pacing::{BatchPacing, PacingPolicy};
 use crate::raft::Raft;
 use crate::read::pair::{Standing, Standings};
+use crate::timeouts::CALL_TIMEOUT;
 use crate::types::Vote;
 
 /// How long until a failed confirmation is tried again, unless the leader changes first.
 const RETRY_AFTER: Duration = Duration::from_millis(10);
 
 /// How long the leader waits for its partner, before it asks all followers too.
-pub(crate) const PARTNER_WAIT: Duration = Duration::from_millis(10);
+const PARTNER_WAIT: Duration = Duration::from_millis(10);
 
 /// A round is a confirmation. It mostly takes less than the resolution of timers, so that waiting pays only for many
 /// reads.
 const PACING: PacingPolicy = PacingPolicy { interval_for_each: Duration::from_micros(100), callers_min: 64 };
-
-/// Larger rounds run on Raft's thread, which paces them.
-pub(super) const DIRECT_READS_MAX: usize = PACING.callers_min / 2;
-
-/// For so long a round that is large enough to be paced shows that this member has a crowd of readers.
-const CROWD_LASTS: Duration = Duration::from_secs(1);
 
 /// A read that waits for its index.
 pub(crate) struct PendingRead {
@@ -83,29 +75,20 @@ impl ReadIndexQueue {
 
 /// Confirms read indexes, one round after the other. Reads that arrive during a round share the next one, for a round
 /// may serve only reads that began before it.
-#[derive(Clone)]
 pub(crate) struct ReadIndexConfirmer {
     pub(crate) raft: Raft,
     pub(crate) standings: Standings,
     pub(crate) peers: Arc<Peers>,
     pub(crate) leader: watch::Receiver<LeaderView>,
     pub(crate) metrics: Arc<Metrics>,
-    /// The longest that one attempt may take.
-    pub(crate) timeout: Duration,
-    /// Whether the last round had at most [`DIRECT_READS_MAX`] reads, and took less than half of [`PARTNER_WAIT`].
-    pub(crate) is_quiet: Arc<AtomicBool>,
-    /// When the last round began that was large enough to be paced.
-    pub(crate) last_crowd: Arc<Mutex<Option<Instant>>>,
 }
 
 /// Requests to the leader, or as the leader to a partner. Their stream stays open.
-pub(crate) struct PeerRequests {
+struct PeerRequests {
     peers: Arc<Peers>,
-    lane: Lane,
-    timeout: Duration,
     open: Option<PeerStream>,
     /// How many times a partner has failed: it chooses the next one.
-    pub(crate) failures: usize,
+    failures: usize,
 }
 
 struct PeerStream {
@@ -118,13 +101,13 @@ impl PeerRequests {
     async fn send(&mut self, peer: u64, address: &str, vote: &Vote) -> Option<pb::ReadIndexResponse> {
         let request = pb::ReadIndexRequest {
             header: self.peers.headers.to(peer),
-            timeout_ms: u32::try_from(self.timeout.as_millis()).unwrap_or(u32::MAX),
+            timeout_ms: u32::try_from(CALL_TIMEOUT.as_millis()).unwrap_or(u32::MAX),
             vote: Some(convert::vote_to_pb(vote)),
         };
         let mut open = match self.open.take().filter(|open| open.peer == peer && open.address == address) {
             Some(open) => open,
             None => {
-                let mut client = self.peers.client(peer, address, self.lane).ok()?;
+                let mut client = self.peers.client(peer, address, Lane::Control).ok()?;
                 let stream = RequestStream::open(|requests| async move { client.read_index(requests).await });
                 PeerStream { peer, address: address.to_owned(), stream }
             }
@@ -140,7 +123,7 @@ impl ReadIndexConfirmer {
     /// Runs until all queues are dropped.
     pub(crate) async fn run(mut self, mut queue: mpsc::UnboundedReceiver<Vec<PendingRead>>) {
         let mut reads: Vec<PendingRead> = Vec::new();
-        let mut requests = self.requests(Lane::Control);
+        let mut requests = PeerRequests { peers: self.peers.clone(), open: None, failures: 0 };
         let mut pacing = BatchPacing::new(PACING);
         loop {
             if reads.is_empty() {
@@ -167,7 +150,7 @@ impl ReadIndexConfirmer {
             // An answer of a leader that was deposed meanwhile still counts, but none is waited for.
             let confirmed = tokio::select! {
                 biased;
-                confirmed = tokio::time::timeout(self.timeout, confirmation) => confirmed.ok().flatten(),
+                confirmed = tokio::time::timeout(CALL_TIMEOUT, confirmation) => confirmed.ok().flatten(),
                 _ = change.changed() => None,
             };
             match confirmed {
@@ -177,9 +160,8 @@ impl ReadIndexConfirmer {
                         reads.append(&mut later);
                     }
                     pacing.count(later.len());
-                    self.record_round(started, reads.len());
-                    let is_quiet = reads.len() <= DIRECT_READS_MAX && started.elapsed() < PARTNER_WAIT / 2;
-                    self.is_quiet.store(is_quiet, Ordering::Relaxed);
+                    self.metrics.read_index_us.record_elapsed(started);
+                    self.metrics.batch_reads.record(reads.len() as u64);
                     for read in mem::replace(&mut reads, later) {
                         // An error: the reader has given up.
                         let _ = read.index.send(index);
@@ -197,30 +179,12 @@ impl ReadIndexConfirmer {
         }
     }
 
-    pub(crate) fn requests(&self, lane: Lane) -> PeerRequests {
-        PeerRequests { peers: self.peers.clone(), lane, timeout: self.timeout, open: None, failures: 0 }
-    }
-
     /// One attempt to confirm an index.
-    pub(crate) async fn round(&self, requests: &mut PeerRequests, view: &LeaderView) -> Option<u64> {
+    async fn round(&self, requests: &mut PeerRequests, view: &LeaderView) -> Option<u64> {
         match view.leader? {
             leader if leader == *self.raft.node_id() => self.confirm(requests).await,
             leader => self.ask_leader(requests, leader, &view.address).await,
         }
-    }
-
-    /// Counts a round that has confirmed so many reads.
-    pub(crate) fn record_round(&self, started: Instant, reads: usize) {
-        self.metrics.read_index_us.record_elapsed(started);
-        self.metrics.batch_reads.record(reads as u64);
-        if reads >= PACING.callers_min {
-            *self.last_crowd.lock() = Some(started);
-        }
-    }
-
-    /// Whether so many read here that a few milliseconds more for a round leave no processor idle.
-    pub(crate) fn has_crowd(&self) -> bool {
-        self.last_crowd.lock().is_some_and(|seen| seen.elapsed() < CROWD_LASTS)
     }
 
     /// As the leader: one partner confirms, or where there is none, or it is slow, any quorum.
@@ -251,22 +215,8 @@ impl ReadIndexConfirmer {
 
     /// As the leader: a quorum must answer a request that is sent from now on.
     async fn confirm_by_heartbeats(&self) -> Option<u64> {
-        let begun = self.peers.acks.now();
         let (read, _) = self.raft.get_read_log_id(ReadPolicy::ReadIndex).await.ok()?;
-        // openraft may count older answers. Then those to its latest requests are still on the way.
-        self.peers.acks.wait_until(|| self.is_followed_since(begun)).await;
         Some(read.index())
-    }
-
-    /// Whether a quorum has answered requests that were sent after this time.
-    fn is_followed_since(&self, begun: SendTime) -> bool {
-        if planted!(OldAnswerConfirms) {
-            return true;
-        }
-        let metrics = self.raft.metrics();
-        let now = metrics.borrow_watched();
-        let voters = now.membership_config.membership().get_joint_config();
-        self.peers.acks.last_quorum(now.vote.leader_id, now.id, voters).is_some_and(|sent| sent > begun)
     }
 
     /// As a follower: the leader confirms.

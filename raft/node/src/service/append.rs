@@ -2,23 +2,28 @@
 
 use std::collections::VecDeque;
 use std::future::ready;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use api_proto::peer as pb;
 use futures::stream::{self, BoxStream, StreamExt};
+use http_body_util::BodyExt;
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
-use tonic::{Status, Streaming};
+use tokio::time::Instant;
+use tonic::body::Body;
+use tonic::{Request, Status, Streaming};
 
-use crate::leader::LeaderContact;
+use crate::context::Context;
+use crate::environment::PeerRequest;
 use crate::maintenance::disk_space::{DiskSpace, FreeSpace};
 use crate::peer::convert;
 use crate::peer::headers::MessageHeaders;
-use crate::raft::{Raft, read_state};
-use crate::service::heartbeat::{self, raft_stopped};
-use crate::types::{LeaderId, LogId, TypeConfig};
+use crate::raft::raft_stopped;
+use crate::timeouts::micros;
+use crate::types::{LeaderId, TypeConfig};
 
 /// Answers to append requests.
 pub(crate) type AppendStream = BoxStream<'static, Result<pb::AppendResponse, Status>>;
@@ -26,126 +31,150 @@ pub(crate) type AppendStream = BoxStream<'static, Result<pb::AppendResponse, Sta
 /// Parts of the member that append streams use.
 #[derive(Clone)]
 pub(crate) struct AppendContext {
-    pub(crate) raft: Raft,
-    pub(crate) headers: MessageHeaders,
-    pub(crate) leader_contact: Arc<LeaderContact>,
+    pub(crate) member: Context,
     /// Gets the id of a peer whose stream broke.
     pub(crate) broken: mpsc::UnboundedSender<u64>,
     pub(crate) disk_space: Arc<DiskSpace>,
 }
 
+/// A callback for the size of each piece of a request's body. A large entry shows that its leader lives while it is still arriving.
+type OnBytes = Arc<OnceLock<Box<dyn Fn(usize) + Send + Sync>>>;
+
+/// Lets the handler of a request see its bytes arrive.
+pub(crate) fn observe_bytes(mut request: PeerRequest) -> PeerRequest {
+    let on_bytes = OnBytes::default();
+    request.extensions_mut().insert(on_bytes.clone());
+    request.map(|body| {
+        Body::new(body.map_frame(move |frame| {
+            if let (Some(on_bytes), Some(data)) = (on_bytes.get(), frame.data_ref()) {
+                on_bytes(data.len());
+            }
+            frame
+        }))
+    })
+}
+
 /// The requests of one stream.
 struct AppendRequests {
     context: AppendContext,
+    headers: MessageHeaders,
     messages: Streaming<pb::AppendRequest>,
-    has_had_entries: bool,
-    /// Whether the last message was a heartbeat.
-    is_heartbeat: bool,
-    shared: Arc<Shared>,
+    has_ended: bool,
+    shared: Arc<Mutex<Shared>>,
 }
 
 /// What the answers need to know of the requests.
 #[derive(Default)]
 struct Shared {
-    peer: Mutex<u64>,
-    /// The last entry of this member's log before the first entries of the stream. It goes with the first answer.
-    end_before: Mutex<Option<LogId>>,
+    peer: u64,
+    leader: Option<LeaderId>,
+    is_heartbeat: bool,
     /// For each request with which Raft is not done, whether it needs no answer.
-    needs_no_answer: Mutex<VecDeque<bool>>,
+    needs_no_answer: VecDeque<bool>,
     /// Why the requests ended.
-    failure: Mutex<Option<Status>>,
+    failure: Option<Status>,
 }
 
 /// Answers the requests of a stream, in their order.
-pub(crate) fn answers(context: AppendContext, messages: Streaming<pb::AppendRequest>) -> AppendStream {
-    let (raft, headers, shared) = (context.raft.clone(), context.headers.clone(), Arc::<Shared>::default());
-    let (of_requests, of_end) = (shared.clone(), shared.clone());
-    let answers = async move {
-        let mut requests =
-            AppendRequests { context, messages, has_had_entries: false, is_heartbeat: false, shared: of_requests };
-        let Some(first) = requests.next().await else { return stream::empty().boxed() };
-        let is_heartbeat = requests.is_heartbeat;
-        let rest = stream::unfold(requests, |mut requests| async move {
-            let request = requests.next().await?;
-            Some((request, requests))
-        });
-        let requests = stream::once(async { first }).chain(rest);
-        if is_heartbeat {
-            return heartbeat::answers(raft, requests, move || headers.to(*shared.peer.lock())).boxed();
-        }
-        let mut skipped = 0;
-        let answers = raft.stream_append(requests).filter_map(move |result| {
-            let needs_no_answer = shared.needs_no_answer.lock().pop_front() == Some(true);
-            ready(match result {
-                Ok(Ok(_)) if needs_no_answer => {
-                    skipped += 1;
-                    None
-                }
-                Ok(result) => {
-                    let header = headers.to(*shared.peer.lock());
-                    let answer = convert::append_result_to_pb(result, header, shared.end_before.lock().take());
-                    Some(Ok(pb::AppendResponse { skipped: std::mem::take(&mut skipped), ..answer }))
-                }
-                Err(fatal) => Some(Err(raft_stopped(&fatal))),
-            })
-        });
-        answers.boxed()
+pub(crate) fn answers(context: AppendContext, request: Request<Streaming<pb::AppendRequest>>) -> AppendStream {
+    let shared = Arc::<Mutex<Shared>>::default();
+    if let Some(on_bytes) = request.extensions().get::<OnBytes>() {
+        let contact = context.member.leader_contact.clone();
+        let shared = shared.clone();
+        let _ = on_bytes.set(Box::new(move |bytes| {
+            let shared = shared.lock();
+            if !shared.is_heartbeat {
+                contact.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+                shared.leader.map(|leader| contact.record(leader));
+            }
+        }));
+    }
+    let requests = AppendRequests {
+        context: context.clone(),
+        headers: context.member.peers.headers.of_call(&request),
+        messages: request.into_inner(),
+        has_ended: false,
+        shared: shared.clone(),
     };
+    let requests = stream::unfold(requests, |mut requests| async move { Some((requests.next().await?, requests)) });
     // The status that ended the requests ends the answers too.
-    let failure = stream::once(async move { of_end.failure.lock().take() }).filter_map(|f| async move { f.map(Err) });
-    stream::once(answers).flatten().chain(failure).boxed()
+    let failure = stream::iter([shared.clone()]).filter_map(|shared| ready(shared.lock().failure.take().map(Err)));
+    let mut skipped = 0;
+    let answers = context.member.raft.clone().stream_append(requests).filter_map(move |result| {
+        let mut shared = shared.lock();
+        let needs_no_answer = shared.needs_no_answer.pop_front() == Some(true);
+        ready(match result {
+            Ok(Ok(_)) if needs_no_answer => {
+                skipped += 1;
+                None
+            }
+            Ok(result) => Some(Ok(pb::AppendResponse {
+                header: context.member.peers.headers.to(shared.peer),
+                skipped: std::mem::take(&mut skipped),
+                report: shared.is_heartbeat.then(|| context.report()),
+                ..convert::append_result_to_pb(result)
+            })),
+            Err(fatal) => Some(Err(raft_stopped(fatal))),
+        })
+    });
+    answers.chain(failure).boxed()
+}
+
+impl AppendContext {
+    fn report(&self) -> pb::FollowerReport {
+        let Context { peers, leader_contact, status, .. } = &self.member;
+        pb::FollowerReport {
+            timing: Some(peers.timeouts.to_pb()),
+            received_bytes: leader_contact.received_bytes.load(Ordering::Relaxed),
+            writing_us: peers.timeouts.writes.waiting().map(micros),
+            scheduling_delay_us: micros(peers.timeouts.scheduling_delay()),
+            may_lead: status.borrow().ready
+                && self.disk_space.free() == FreeSpace::Enough
+                && !peers.pause.declines_leadership(),
+        }
+    }
 }
 
 impl AppendRequests {
-    /// The last entry of this member's log, if nobody but this leader writes to it any longer.
-    async fn log_end(&self, leader: LeaderId) -> Option<LogId> {
-        let end = read_state(&self.context.raft, move |state| {
-            state.log_ids.last().copied().filter(|_| state.vote_ref().leader_id == leader)
-        });
-        // When the core has stopped, the append will tell.
-        end.await.flatten()
+    async fn next(&mut self) -> Option<AppendEntriesRequest<TypeConfig>> {
+        let Some(message) = self.messages.message().await.transpose() else {
+            self.has_ended = true;
+            return None;
+        };
+        let request = message.and_then(|message| self.accept(message));
+        request.map_err(|status| self.shared.lock().failure = Some(status)).ok()
     }
 
-    async fn next(&mut self) -> Option<AppendEntriesRequest<TypeConfig>> {
-        let request = match self.messages.message().await {
-            Ok(Some(message)) => self.context.headers.check(message.header.as_ref()).and_then(|from| {
-                *self.shared.peer.lock() = from;
-                self.is_heartbeat = message.heartbeat;
-                if !message.heartbeat {
-                    self.shared.needs_no_answer.lock().push_back(message.needs_no_answer);
-                }
-                if message.rest_ms > 0 {
-                    self.context.leader_contact.rest(Duration::from_millis(message.rest_ms.into()));
-                }
-                // Heartbeats are answered on a full disk too. Entries wait until there is space.
-                if !message.entries.is_empty() && self.context.disk_space.free() == FreeSpace::Critical {
-                    return Err(Status::resource_exhausted("the disk is full"));
-                }
-                convert::append_request_from_pb(message)
-            }),
-            Ok(None) => return None,
-            Err(status) => {
-                let peer = *self.shared.peer.lock();
-                if peer != 0 {
-                    // An error: this member stops.
-                    let _ = self.context.broken.send(peer);
-                }
-                Err(status)
-            }
-        };
-        match request {
-            Ok(request) => {
-                if !self.has_had_entries && !request.entries.is_empty() {
-                    self.has_had_entries = true;
-                    *self.shared.end_before.lock() = self.log_end(request.vote.leader_id).await;
-                }
-                self.context.leader_contact.record(*self.shared.peer.lock());
-                Some(request)
-            }
-            Err(status) => {
-                *self.shared.failure.lock() = Some(status);
-                None
-            }
+    fn accept(&self, message: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+        let Context { peers, leader_contact, .. } = &self.context.member;
+        let peer = self.headers.check(message.header.as_ref())?;
+        let leader = convert::vote_from_pb(message.leader.as_ref())?.leader_id;
+        // Heartbeats are answered on a full disk too. Entries wait until there is space.
+        if !message.entries.is_empty() && self.context.disk_space.free() == FreeSpace::Critical {
+            return Err(Status::resource_exhausted("the disk is full"));
+        }
+        let mut shared = self.shared.lock();
+        shared.peer = peer;
+        shared.leader = Some(leader);
+        shared.is_heartbeat = message.heartbeat;
+        shared.needs_no_answer.push_back(message.needs_no_answer);
+        peers.timeouts.record_silence(leader_contact.record(leader));
+        if !message.lacks_quorum {
+            *leader_contact.last_with_quorum.lock() = Some(Instant::now());
+        }
+        if message.round_trip_us > 0 {
+            let round_trip = Duration::from_micros(message.round_trip_us);
+            peers.timeouts.set_round_trips(round_trip, round_trip);
+        }
+        convert::append_request_from_pb(message)
+    }
+}
+
+impl Drop for AppendRequests {
+    fn drop(&mut self) {
+        if !self.has_ended {
+            // An error: this member stops.
+            let _ = self.context.broken.send(self.shared.lock().peer);
         }
     }
 }

@@ -9,7 +9,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
-use crate::peer::append_delay::FollowerRequests;
 use crate::peer::headers::MessageHeaders;
 use crate::propose::batch::{LogResult, Origin, QueuedProposal, ResultSender};
 use crate::propose::manager_window::ManagerWindow;
@@ -24,7 +23,6 @@ pub(crate) type ForwardStream = BoxStream<'static, Result<pb::ForwardResponse, S
 pub(crate) struct ForwardContext {
     pub(crate) headers: MessageHeaders,
     pub(crate) batch: mpsc::UnboundedSender<QueuedProposal>,
-    pub(crate) follower_requests: FollowerRequests,
     pub(crate) manager_window: Arc<ManagerWindow>,
 }
 
@@ -68,9 +66,8 @@ async fn queue_all(
         latest.peer.store(from, Ordering::Relaxed);
         latest.has_room.store(message.has_room, Ordering::Relaxed);
         context.manager_window.record_client();
-        let open = context.follower_requests.open_proposal(from);
         for proposal in message.proposals {
-            let origin = Origin::Follower { id: from, _open: open.clone() };
+            let origin = Origin::Follower;
             let result = ResultSender { ticket: proposal.ticket, results: results.clone(), origin };
             let trace = raft_trace::SpanContext::from_bytes(&proposal.trace);
             // An error: this member stops, and the stream ends with it.

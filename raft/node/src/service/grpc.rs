@@ -86,6 +86,13 @@ impl Peer for PeerService {
         self.handlers()?.leases(request).await
     }
 
+    async fn deadlines(
+        &self,
+        request: Request<pb::DeadlinesRequest>,
+    ) -> Result<Response<pb::DeadlinesResponse>, Status> {
+        self.handlers()?.deadlines(request).await
+    }
+
     async fn hello(&self, request: Request<pb::HelloRequest>) -> Result<Response<pb::HelloResponse>, Status> {
         let caller = PeerIdentity::of(&request);
         let request = request.into_inner();

@@ -11,7 +11,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::election::fast_failover::Rivals;
+use crate::election::voter::{Event, Voter};
+use crate::leases::replication::DeadlineTable;
 use crate::leases::request::LeaseQueue;
 use crate::maintenance::consistency_check::HashResponder;
 use crate::members::admin::{AdminClient, AdminError};
@@ -23,18 +24,17 @@ use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::peer::stored_logs::{check_rollback, stored_entries};
 use crate::propose::batch::QueuedProposal;
 use crate::propose::manager_window::ManagerWindow;
-use crate::raft::{Raft, read_state};
+use crate::raft::{Raft, raft_stopped, read_state};
 use crate::read::pair::Standings;
 use crate::read::read_index::ReadIndexQueue;
 use crate::service::append::{self, AppendContext, AppendStream};
 use crate::service::forward::{self, ForwardContext, ForwardStream};
-use crate::service::heartbeat::raft_stopped;
 use crate::service::read_index::ReadIndexHandler;
 
 /// Answers the requests of other members.
 pub(crate) struct PeerHandlers {
     pub(crate) append: AppendContext,
-    pub(crate) rivals: Arc<Rivals>,
+    pub(crate) voter: Arc<Voter>,
     /// Where forwarded proposals go.
     pub(crate) batch: mpsc::UnboundedSender<QueuedProposal>,
     pub(crate) manager_window: Arc<ManagerWindow>,
@@ -53,11 +53,11 @@ pub(crate) type ReadIndexStream = BoxStream<'static, Result<pb::ReadIndexRespons
 
 impl PeerHandlers {
     fn raft(&self) -> &Raft {
-        &self.append.raft
+        &self.append.member.raft
     }
 
     fn headers(&self) -> &MessageHeaders {
-        &self.append.headers
+        &self.append.member.peers.headers
     }
 
     /// Checks the header of a call with one message, and returns the sender.
@@ -69,15 +69,13 @@ impl PeerHandlers {
         &self,
         request: Request<Streaming<pb::AppendRequest>>,
     ) -> Result<Response<AppendStream>, Status> {
-        let context = AppendContext { headers: self.headers().of_call(&request), ..self.append.clone() };
-        Ok(Response::new(append::answers(context, request.into_inner())))
+        Ok(Response::new(append::answers(self.append.clone(), request)))
     }
 
     pub(crate) async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
         let from = self.sender(&request, request.get_ref().header.as_ref())?;
         let request = request.into_inner();
-        let _voting = self.rivals.vote_lock.lock().await;
-        let answer = self.raft().vote(convert::vote_request_from_pb(&request)?).await.map_err(unavailable)?;
+        let answer = self.voter.vote(convert::vote_request_from_pb(&request)?).await?;
         Ok(Response::new(convert::vote_response_to_pb(&answer, self.headers().to(from))))
     }
 
@@ -87,8 +85,7 @@ impl PeerHandlers {
     ) -> Result<Response<pb::VoteResponse>, Status> {
         let from = self.sender(&request, request.get_ref().header.as_ref())?;
         let request = convert::vote_request_from_pb(request.get_ref())?;
-        let answer = self.raft().pre_vote(request.clone()).await.map_err(unavailable)?;
-        self.rivals.note_pre_vote(&request, &answer);
+        let answer = self.voter.pre_vote(request).await?;
         Ok(Response::new(convert::vote_response_to_pb(&answer, self.headers().to(from))))
     }
 
@@ -99,9 +96,10 @@ impl PeerHandlers {
         let from = self.sender(&request, request.get_ref().header.as_ref())?;
         let request = request.into_inner();
         let (raft, request) = (self.raft().clone(), convert::transfer_request_from_pb(&request)?);
+        self.voter.notify(Event::OtherStands);
         // In a task of its own: the leader may stop waiting before this member has the log that the request names.
         let transfer = tokio::spawn(async move { raft.handle_transfer_leader(request).await });
-        let answer = transfer.await.map_err(unavailable)?.map_err(|f| raft_stopped(&f))?;
+        let answer = transfer.await.map_err(raft_stopped)?.map_err(raft_stopped)?;
         let refusal = answer.err().map(|e| e.to_string()).unwrap_or_default();
         Ok(Response::new(pb::TransferLeaderResponse { header: self.headers().to(from), refusal }))
     }
@@ -132,7 +130,7 @@ impl PeerHandlers {
     ) -> Result<Response<pb::SnapshotInstalled>, Status> {
         let headers = self.headers().of_call(&request);
         let (from, vote, snapshot) = self.snapshots.receive(&headers, request.into_inner()).await?;
-        let installed = self.raft().install_full_snapshot(vote, snapshot).await.map_err(|f| raft_stopped(&f))?;
+        let installed = self.raft().install_full_snapshot(vote, snapshot).await.map_err(raft_stopped)?;
         let header = self.headers().to(from);
         Ok(Response::new(pb::SnapshotInstalled { header, vote: Some(convert::vote_to_pb(&installed.vote)) }))
     }
@@ -144,7 +142,6 @@ impl PeerHandlers {
         let context = ForwardContext {
             headers: self.headers().of_call(&request),
             batch: self.batch.clone(),
-            follower_requests: self.admin.peers.follower_requests.clone(),
             manager_window: self.manager_window.clone(),
         };
         Ok(Response::new(forward::answers(context, request.into_inner())))
@@ -158,7 +155,6 @@ impl PeerHandlers {
             standings: self.standings.clone(),
             headers: self.headers().of_call(&request),
             queue: self.read_index.clone(),
-            follower_requests: self.admin.peers.follower_requests.clone(),
         });
         let answers = stream::try_unfold((request.into_inner(), handler), |(mut requests, handler)| async move {
             let Some(request) = requests.message().await? else { return Ok(None) };
@@ -180,6 +176,22 @@ impl PeerHandlers {
             return Ok(Response::new(pb::LeasesResponse { header, ..pb::LeasesResponse::default() }));
         };
         Ok(Response::new(pb::LeasesResponse { header, confirmed: true, renewed, asked }))
+    }
+
+    pub(crate) async fn deadlines(
+        &self,
+        request: Request<pb::DeadlinesRequest>,
+    ) -> Result<Response<pb::DeadlinesResponse>, Status> {
+        let header = self.headers().to(self.sender(&request, request.get_ref().header.as_ref())?);
+        let request = request.into_inner();
+        let leader = convert::vote_from_pb(request.leader.as_ref())?.leader_id;
+        let is_fetch = request.update.is_none();
+        let is_applied = request.update.is_some_and(|update| self.leases.copy.lock().apply(update));
+        // After an update and before a fetch: so a new leader gets every update that was accepted from the last one.
+        let vote = self.standings.current().await.map(|standing| standing.vote.leader_id);
+        let follows = vote == Some(leader);
+        let copy = (is_fetch && follows).then(|| self.leases.copy.lock().since(&DeadlineTable::default()));
+        Ok(Response::new(pb::DeadlinesResponse { header, accepted: is_applied && follows, copy }))
     }
 
     pub(crate) fn hello(
@@ -300,8 +312,4 @@ async fn lease_times(leases: &LeaseQueue, ids: Vec<i64>, renew: bool, timeout: D
     }
     let times = tokio::time::timeout(timeout, leases.request(ids, renew, true)).await.ok()?.ok()?;
     Some(times.into_iter().map(convert::lease_time_to_pb).collect())
-}
-
-fn unavailable(e: impl std::fmt::Display) -> Status {
-    Status::unavailable(e.to_string())
 }

@@ -18,18 +18,20 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
-use tower::Service;
+use tower::{Service, ServiceExt};
 
 use crate::certificates::certificate::Certificate;
 use crate::certificates::guard::Guarded;
 use crate::certificates::revocations::Revocations;
-use crate::config::{PeerTls, Timing};
-use crate::environment::{Environment, PeerHandler};
+use crate::config::PeerTls;
+use crate::environment::Environment;
 use crate::peer::connections::MESSAGE_BYTES_MAX;
 use crate::peer::identity::{PeerIdentity, require_member};
+use crate::service::append::observe_bytes;
 use crate::service::grpc::PeerService;
-use crate::transport::framing::{self, WINDOW_BYTES};
-use crate::transport::{socket, tls};
+use crate::timeouts::Timeouts;
+use crate::transport::link::Link;
+use crate::transport::{PING_TIME, WINDOW_BYTES, tls};
 
 /// A connection without a finished TLS handshake is dropped after this time.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -88,14 +90,14 @@ impl Handshake {
         Ok(Self { config, own, is_named, revocations })
     }
 
-    async fn accept(self, socket: TcpStream) -> io::Result<PeerStream> {
+    async fn accept(self, socket: TcpStream, timeouts: Arc<Timeouts>) -> io::Result<PeerStream> {
         let ip = socket.peer_addr().ok().map(|address| address.ip());
-        let stream = TlsAcceptor::from(self.config).accept(BufReader::with_capacity(READ_BYTES, socket)).await?;
+        let link = Link::new(socket, timeouts)?;
+        let stream = TlsAcceptor::from(self.config).accept(BufReader::with_capacity(READ_BYTES, link)).await?;
         let certificate = Arc::new(tls::peer_certificate(stream.get_ref().1)?);
-        let has_frames = tls::has_frames(stream.get_ref().1);
         let (stream, validity) = self.revocations.guard(stream, &certificate);
         let is_named = self.is_named && certificate.key_hash != self.own.key_hash;
-        Ok(PeerStream { stream, has_frames, identity: PeerIdentity { ip, certificate, validity, is_named } })
+        Ok(PeerStream { stream, identity: PeerIdentity { ip, certificate, validity, is_named } })
     }
 }
 
@@ -104,8 +106,7 @@ const READ_BYTES: usize = 32 << 10;
 
 /// A connection of a peer. tonic gives each of its requests the identity.
 struct PeerStream {
-    stream: Guarded<TlsStream<BufReader<TcpStream>>>,
-    has_frames: bool,
+    stream: Guarded<TlsStream<BufReader<Link>>>,
     identity: PeerIdentity,
 }
 
@@ -163,35 +164,17 @@ pub(crate) enum PeerListener {
 
 impl PeerListener {
     /// Serves until `closed` says so.
-    pub(crate) fn serve(self, service: PeerService, closed: watch::Receiver<bool>, timing: &Timing) {
+    pub(crate) fn serve(self, service: PeerService, closed: watch::Receiver<bool>, timeouts: Arc<Timeouts>) {
         let service = PeerServer::new(service)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         match self {
-            Self::Tls(listener, certificate) => {
-                serve(listener, certificate, service, closed, socket::unacknowledged_max(timing))
-            }
-            Self::Environment(environment) => environment.listen(handler(service, None)),
+            Self::Tls(listener, certificate) => serve(listener, certificate, service, closed, timeouts),
+            Self::Environment(environment) => environment.listen(Arc::new(move |request| {
+                let answer = service.clone().call(observe_bytes(request));
+                answer.map(|answer| answer.unwrap_or_else(|never| match never {})).boxed()
+            })),
         }
-    }
-}
-
-/// Answers the calls of a peer.
-fn handler(service: PeerServer<PeerService>, identity: Option<PeerIdentity>) -> PeerHandler {
-    Arc::new(move |mut request| {
-        if let Some(identity) = &identity {
-            request.extensions_mut().insert(identity.clone());
-        }
-        let mut service = service.clone();
-        async move { service.call(request).await.unwrap_or_else(|never| match never {}) }.boxed()
-    })
-}
-
-/// Serves a connection that has chosen [`framing`]. One whose certificate is no member's is closed.
-async fn serve_frames(peer: PeerStream, service: PeerServer<PeerService>, mut closed: watch::Receiver<bool>) {
-    if peer.identity.certificate.is_member() {
-        let shutdown = closed.wait_for(|closed| *closed).map(drop);
-        framing::server::serve(peer.stream, handler(service, Some(peer.identity)), shutdown).await;
     }
 }
 
@@ -200,25 +183,16 @@ fn serve(
     certificate: ServerCertificate,
     service: PeerServer<PeerService>,
     mut closed: watch::Receiver<bool>,
-    unacknowledged_max: Duration,
+    timeouts: Arc<Timeouts>,
 ) {
     let (connected, incoming) = mpsc::unbounded_channel();
-    let (of_frames, until) = (service.clone(), closed.clone());
-    let take = move |peer: PeerStream| {
-        if peer.has_frames {
-            tokio::spawn(serve_frames(peer, of_frames, until));
-        } else {
-            // An error: this member stops.
-            drop(connected.send(io::Result::Ok(peer)));
-        }
-    };
-    let accepting = tokio::spawn(accept(listener, certificate, take, unacknowledged_max));
-    let guarded = InterceptedService::new(service, require_member);
+    let accepting = tokio::spawn(accept(listener, certificate, connected, timeouts));
+    let guarded = InterceptedService::new(service, require_member).map_request(observe_bytes);
     let server = Server::builder()
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
-        .http2_keepalive_interval(Some(Duration::from_secs(5)))
-        .http2_keepalive_timeout(Some(Duration::from_secs(5)));
+        .http2_keepalive_interval(Some(PING_TIME))
+        .http2_keepalive_timeout(Some(PING_TIME));
     let incoming = UnboundedReceiverStream::new(incoming);
     let serving = server.serve_with_incoming_shutdown(guarded, incoming, async move {
         // An error: the member was dropped, and the port closes too.
@@ -237,8 +211,8 @@ fn serve(
 async fn accept(
     listener: TcpListener,
     mut certificate: ServerCertificate,
-    take: impl FnOnce(PeerStream) + Clone + Send + 'static,
-    unacknowledged_max: Duration,
+    connected: mpsc::UnboundedSender<io::Result<PeerStream>>,
+    timeouts: Arc<Timeouts>,
 ) {
     loop {
         let stream = match listener.accept().await {
@@ -249,16 +223,12 @@ async fn accept(
                 continue;
             }
         };
-        let (handshake, take) = (certificate.latest(), take.clone());
+        let handshake = certificate.latest().accept(stream, timeouts.clone());
+        let connected = connected.clone();
         tokio::spawn(async move {
-            if let Err(e) =
-                socket::set_options(&stream).and_then(|()| socket::set_user_timeout(&stream, unacknowledged_max))
-            {
-                tracing::debug!("a connection to the peer port that ended at once: {e}");
-                return;
-            }
-            match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake.accept(stream)).await {
-                Ok(Ok(stream)) => take(stream),
+            match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
+                // An error: this member stops.
+                Ok(Ok(stream)) => drop(connected.send(Ok(stream))),
                 Ok(Err(e)) => tracing::debug!("a handshake on the peer port failed: {e}"),
                 Err(_) => tracing::debug!("a handshake on the peer port took too long"),
             }

@@ -4,6 +4,5 @@ pub(crate) mod append;
 pub(crate) mod forward;
 pub(crate) mod grpc;
 pub(crate) mod handlers;
-pub(crate) mod heartbeat;
 pub(crate) mod listener;
 pub(crate) mod read_index;

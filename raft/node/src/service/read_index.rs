@@ -5,7 +5,6 @@ use std::time::Duration;
 use api_proto::peer as pb;
 use tonic::Status;
 
-use crate::peer::append_delay::FollowerRequests;
 use crate::peer::convert;
 use crate::peer::headers::MessageHeaders;
 use crate::read::pair::Standings;
@@ -16,7 +15,6 @@ pub(crate) struct ReadIndexHandler {
     pub(crate) standings: Standings,
     pub(crate) headers: MessageHeaders,
     pub(crate) queue: ReadIndexQueue,
-    pub(crate) follower_requests: FollowerRequests,
 }
 
 impl ReadIndexHandler {
@@ -29,7 +27,6 @@ impl ReadIndexHandler {
         if let Some(leader) = leader.filter(|leader| leader.node_id == from) {
             return Ok(pb::ReadIndexResponse { follows: standing.follows(leader), ..refusal });
         }
-        self.follower_requests.record_read(from);
         let index = match leader.and_then(|leader| standing.index_for(from, leader)) {
             Some(index) => Some(index),
             None => {

@@ -25,7 +25,6 @@ use crate::environment::state_storage::StateStorage;
 use crate::environment::{AppliedEntry, Environment};
 use crate::fence::Fence;
 use crate::log::disk::LogDisk;
-use crate::log::entry::proposal_bytes;
 use crate::log::payload;
 use crate::metrics::{Metrics, increment};
 use crate::state::applied::{AppliedState, decode_applied, encode_applied, membership_hash};
@@ -224,6 +223,7 @@ impl Applier {
         // Once for all entries: after each snapshot that readers hold, the next writes copy the parts of the maps that
         // they change.
         let (before, after) = (self.watch_cache.snapshot(), self.state.snapshot());
+        assert!(before.revision() <= after.revision(), "the revision falls");
         let has_same_leases = before.has_same_leases(&after);
         self.watch_cache.publish(after, events);
         if !has_same_leases {
@@ -249,6 +249,8 @@ impl Applier {
         entry: Entry,
         events: &mut Vec<Event>,
     ) -> io::Result<Vec<(CommandId, Vec<raft_state::Outcome>)>> {
+        let next = self.position.borrow().last_log_id.map_or(0, |last| last.index + 1);
+        assert_eq!(entry.log_id.index, next, "entries are applied once each, in their order");
         let mut proposals = Vec::new();
         let mut membership = None;
         match entry.payload {
@@ -439,8 +441,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let last = run.last().map(|entry| entry.log_id.index);
         let (done, applied) = oneshot::channel();
         let has_only_commands = run.iter().all(|entry| matches!(entry.payload, Payload::Normal(_)));
-        let bytes = proposal_bytes(&run);
-        self.jobs.submit(Job { task: Task::Apply(run), done }, bytes);
+        self.jobs.submit(Job { task: Task::Apply(run), done });
         self.unfinished.push_back(applied);
         // No commit is known while a start applies the log again.
         let next_commit = self.committed.wait_for(|committed| committed.is_none() || *committed > last);
@@ -462,7 +463,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn install_snapshot(&mut self, _meta: &SnapshotMeta, snapshot: Checkpoint) -> Result<(), io::Error> {
         self.wait_for_applies(0).await?;
         let (done, installed) = oneshot::channel();
-        self.jobs.submit(Job { task: Task::Install(snapshot), done }, usize::MAX);
+        self.jobs.submit(Job { task: Task::Install(snapshot), done });
         installed.await.map_err(|_| thread_is_gone())?
     }
 

@@ -1,14 +1,12 @@
 //! The proposals that this member took from its callers, until their outcomes are applied here.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raft_state::{Command, CommandId, Outcome};
 use raft_trace::SpanContext;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::Instant;
 
 use crate::state::proposal::ProposalIds;
 
@@ -33,7 +31,6 @@ struct ProposalTable {
 }
 
 struct PendingProposal {
-    since: Instant,
     commands: usize,
     encoded: Bytes,
     /// The span that it is part of, when it is traced.
@@ -74,9 +71,9 @@ impl PendingProposals {
             table.next += count as u64;
             let low_water = table.waiting.first_key_value().map_or(first, |(lowest, _)| *lowest) - 1;
             // Added before it is encoded, so that the low-water mark of no later proposal passes it.
-            let (since, encoded) = (Instant::now(), Bytes::new());
+            let encoded = Bytes::new();
             let done = Some(done).filter(|_| !table.closed);
-            table.waiting.insert(first, PendingProposal { since, commands: count, encoded, trace, attempts: 0, done });
+            table.waiting.insert(first, PendingProposal { commands: count, encoded, trace, attempts: 0, done });
             ProposalIds { boot: self.boot_id, first, low_water }
         };
         let encoded = match encode(ids, commands) {
@@ -125,12 +122,6 @@ impl PendingProposals {
         self.table.lock().waiting.keys().copied().collect()
     }
 
-    /// The first sequence numbers of the proposals that have waited for so long.
-    pub(crate) fn waiting_longer_than(&self, age: Duration) -> Vec<u64> {
-        let table = self.table.lock();
-        table.waiting.iter().filter(|(_, w)| w.since.elapsed() > age).map(|(first, _)| *first).collect()
-    }
-
     /// A snapshot has replaced entries of the log, perhaps those of proposals that are pending here.
     pub(crate) fn notify_skipped(&self) {
         self.skipped_entries.notify_one();
@@ -155,7 +146,7 @@ impl PendingProposals {
     pub(crate) fn complete(&self, first: u64, outcomes: Vec<Outcome>) {
         let waiting = self.table.lock().waiting.remove(&first);
         if let Some(waiting) = waiting {
-            debug_assert_eq!(waiting.commands, outcomes.len(), "a proposal is applied as a whole");
+            assert_eq!(waiting.commands, outcomes.len(), "a proposal is applied as a whole");
             // An error: the caller has just given up.
             let _ = waiting.done.map(|done| done.send(outcomes));
         }

@@ -5,16 +5,33 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
 
 use crate::environment::faults::Faults;
+use crate::timeouts::Timeouts;
 use crate::transport::socket;
 
+/// Interval between attempts to connect. The kernel repeats a lost SYN only after a second.
+const DIAL_EVERY: Duration = Duration::from_millis(150);
+
+/// Attempts that run side by side, so that the first has time for a long round trip.
+const DIALS: usize = 8;
+
+/// The time of one byte on the narrowest supported link: 10 Mbit/s, shared by two followers.
+const BYTE_TIME: Duration = Duration::from_nanos(1600);
+
+/// The backlog is estimated, and on a wide link it would grow without end.
+const BACKLOG_MAX: Duration = Duration::from_secs(3);
+
 /// The ends of a connection, by which tests choose faults.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Ends {
     pub(crate) from: u64,
     pub(crate) to: u64,
@@ -22,11 +39,16 @@ pub(crate) struct Ends {
     pub(crate) carries_entries: bool,
 }
 
-/// A connection that this member opened.
+/// A connection between two members.
 pub(crate) struct Link {
     stream: TcpStream,
     faults: Option<Arc<Faults>>,
     ends: Ends,
+    timeouts: Arc<Timeouts>,
+    /// When the narrowest link would have sent all that was written.
+    drained_at: Instant,
+    /// The socket's `TCP_USER_TIMEOUT`.
+    user_timeout: Duration,
     /// Bytes that arrived while the link was cut. They are delivered when it heals.
     held: Vec<u8>,
     /// Notified when this connection is dropped.
@@ -42,14 +64,44 @@ impl Drop for Link {
 }
 
 impl Link {
-    /// Connects to the first address that answers. Waits for ever while the link is cut, so callers set a timeout.
-    pub(crate) async fn connect(addresses: &[SocketAddr], ends: Ends, faults: Option<Arc<Faults>>) -> io::Result<Self> {
-        if let Some(faults) = &faults {
-            std::future::poll_fn(|context| faults.poll_link(ends.from, ends.to, ends.carries_entries, context)).await;
-        }
-        let stream = TcpStream::connect(addresses).await?;
+    pub(crate) fn new(stream: TcpStream, timeouts: Arc<Timeouts>) -> io::Result<Self> {
         socket::set_options(&stream)?;
-        Ok(Self { stream, faults, ends, held: Vec::new(), disconnected: None })
+        Ok(Self {
+            stream,
+            faults: None,
+            ends: Ends::default(),
+            timeouts,
+            drained_at: Instant::now(),
+            user_timeout: Duration::ZERO,
+            held: Vec::new(),
+            disconnected: None,
+        })
+    }
+
+    /// Connects to the first address that answers.
+    pub(crate) async fn connect(
+        addresses: &[SocketAddr],
+        ends: Ends,
+        faults: Option<Arc<Faults>>,
+        timeouts: Arc<Timeouts>,
+    ) -> io::Result<Self> {
+        let mut attempts = FuturesUnordered::new();
+        for _ in 0..DIALS {
+            attempts.push(async {
+                if let Some(faults) = &faults {
+                    std::future::poll_fn(|context| faults.poll_link(ends.from, ends.to, ends.carries_entries, context))
+                        .await;
+                }
+                TcpStream::connect(addresses).await
+            });
+            if let Ok(Some(stream)) = timeout(DIAL_EVERY, attempts.next()).await {
+                let mut link = Self::new(stream?, timeouts)?;
+                link.faults.clone_from(&faults);
+                link.ends = ends;
+                return Ok(link);
+            }
+        }
+        Err(io::ErrorKind::TimedOut.into())
     }
 
     /// Sets who is notified when this connection is dropped.
@@ -58,8 +110,19 @@ impl Link {
         self
     }
 
-    pub(crate) fn stream(&self) -> &TcpStream {
-        &self.stream
+    /// Fits the socket's timeout to what was written. A connection with little to send is replaced soon when it stalls. One with
+    /// a backlog fills queues and loses packets by itself, and all of it would be sent again.
+    fn adjust_timeout(&mut self, written: usize) -> io::Result<()> {
+        let now = Instant::now();
+        let added = BYTE_TIME * u32::try_from(written).unwrap_or(u32::MAX);
+        let backlog = (self.drained_at.saturating_duration_since(now) + added).min(BACKLOG_MAX);
+        self.drained_at = now + backlog;
+        let wanted = self.timeouts.retransmission() + backlog * 4;
+        if wanted.abs_diff(self.user_timeout) > self.user_timeout / 4 {
+            self.user_timeout = wanted;
+            socket::set_user_timeout(&self.stream, wanted)?;
+        }
+        Ok(())
     }
 
     /// Pending while the link is cut.
@@ -97,9 +160,18 @@ impl AsyncRead for Link {
 }
 
 impl AsyncWrite for Link {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(context, &[io::IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         std::task::ready!(self.poll_link(context));
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        let written = std::task::ready!(Pin::new(&mut self.stream).poll_write_vectored(context, parts))?;
+        Poll::Ready(self.adjust_timeout(written).map(|()| written))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

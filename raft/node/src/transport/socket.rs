@@ -6,8 +6,6 @@ use std::time::Duration;
 use rustix::net::sockopt;
 use tokio::net::TcpStream;
 
-use crate::config::Timing;
-
 /// Between two probes of an idle connection: the least that the kernel takes.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 
@@ -23,11 +21,6 @@ pub(crate) fn set_options(stream: &TcpStream) -> io::Result<()> {
     sockopt::set_tcp_keepidle(stream, PROBE_EVERY)?;
     sockopt::set_tcp_keepintvl(stream, PROBE_EVERY)?;
     Ok(sockopt::set_tcp_thin_linear_timeouts(stream, true)?)
-}
-
-/// How long packets between members may stay unacknowledged.
-pub(crate) fn unacknowledged_max(timing: &Timing) -> Duration {
-    timing.election_max
 }
 
 /// Makes the system close a connection on which repeated packets stay unacknowledged for so long (`TCP_USER_TIMEOUT`,

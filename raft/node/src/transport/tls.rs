@@ -14,9 +14,7 @@ use tokio_rustls::TlsConnector;
 use crate::certificates::certificate::{Certificate, PEER_NAME};
 use crate::certificates::revocations::Revocations;
 use crate::config::PeerTls;
-use crate::transport::framing;
-use crate::transport::framing::client::KeepAlive;
-use crate::transport::tls_channel::Transport;
+use crate::transport::tls_channel::{self, Connection};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -32,16 +30,6 @@ fn roots(tls: &PeerTls) -> Result<RootCertStore, Error> {
     Ok(roots)
 }
 
-/// What carries the calls, by preference.
-fn protocols(with_frames: bool) -> Vec<Vec<u8>> {
-    with_frames.then_some(framing::ALPN).into_iter().chain([&b"h2"[..]]).map(<[u8]>::to_vec).collect()
-}
-
-/// Whether the handshake has chosen [`framing`].
-pub(crate) fn has_frames(connection: &CommonState) -> bool {
-    connection.alpn_protocol() == Some(framing::ALPN)
-}
-
 /// The configuration of the peer port, and the certificate that it shows.
 pub(crate) fn server_config(tls: &PeerTls) -> Result<(Arc<ServerConfig>, Arc<Certificate>), Error> {
     let (provider, chain) = (Arc::new(default_provider()), certificates(&tls.cert_pem)?);
@@ -51,19 +39,18 @@ pub(crate) fn server_config(tls: &PeerTls) -> Result<(Arc<ServerConfig>, Arc<Cer
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(verifier)
         .with_single_cert(chain, PrivateKeyDer::from_pem_slice(tls.key_pem.as_bytes())?)?;
-    config.alpn_protocols = protocols(true);
+    config.alpn_protocols = vec![b"h2".to_vec()];
     Ok((Arc::new(config), Arc::new(own)))
 }
 
-/// The configuration of connections to other members. A certificate that is no member's is told so over HTTP/2 alone.
-pub(crate) fn client_config(tls: &PeerTls, wants_frames: bool) -> Result<Arc<ClientConfig>, Error> {
+/// The configuration of connections to other members.
+pub(crate) fn client_config(tls: &PeerTls) -> Result<Arc<ClientConfig>, Error> {
     let chain = certificates(&tls.cert_pem)?;
-    let is_member = chain.first().and_then(|leaf| Certificate::parse(leaf)).is_some_and(|own| own.is_member());
     let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots(tls)?)
         .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(tls.key_pem.as_bytes())?)?;
-    config.alpn_protocols = protocols(wants_frames && is_member);
+    config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config))
 }
 
@@ -78,13 +65,12 @@ pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     stream: S,
     config: Arc<ClientConfig>,
     revocations: &Revocations,
-    keep_alive: KeepAlive,
-) -> io::Result<Transport> {
+) -> io::Result<Connection> {
     let name = ServerName::try_from(PEER_NAME).map_err(io::Error::other)?;
     let stream = TlsConnector::from(config).connect(name, stream).await?;
-    let (certificate, has_frames) = (peer_certificate(stream.get_ref().1)?, has_frames(stream.get_ref().1));
+    let certificate = peer_certificate(stream.get_ref().1)?;
     match revocations.guard(stream, &certificate) {
-        (stream, validity) if validity.is_valid() => Transport::start(stream, has_frames, keep_alive).await,
+        (stream, validity) if validity.is_valid() => tls_channel::handshake(stream).await,
         _ => Err(io::Error::other(format!("the certificate of {} is revoked", certificate.user))),
     }
 }

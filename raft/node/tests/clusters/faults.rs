@@ -3,9 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use raft_node::Timing;
 use raft_state::store::{ReadLevel, Store};
 
-use crate::cluster::{Cluster, TIMEOUT, create, sees};
+use crate::cluster::{Cluster, TIMEOUT, create, sees, wait_for};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_back_from_a_partition_causes_no_election() {
@@ -69,45 +70,48 @@ async fn an_isolated_leader_stops_and_the_others_elect_another() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_rests_while_all_answer_and_is_replaced_when_silent() {
-    let cluster = Cluster::start(3).await;
-    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
-    let rests = || cluster.node(leader).metrics().heartbeats_at_rest.load(Ordering::Relaxed);
-    let rest = async |heartbeats: u64| {
-        let (before, begun) = (rests(), Instant::now());
-        while rests() < before + heartbeats {
-            assert!(begun.elapsed() < TIMEOUT, "the leader does not rest");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        begun.elapsed()
-    };
-    let term = cluster.node(leader).status().borrow().term;
-    rest(1).await;
-    // A late answer rightly cuts a rest short, so this waits for six whole ones.
-    let begun = Instant::now();
-    while rest(6).await < Duration::from_millis(700) {
-        assert!(begun.elapsed() < TIMEOUT, "heartbeats at rest are not 120 ms apart");
+async fn a_follower_of_a_leader_without_a_quorum_is_not_ready() {
+    let (cluster, minority, others) = two_and_three().await;
+    let mut status = cluster.node(minority[1]).status();
+    status.wait_for(|s| s.ready).await.expect("a status");
+    for far in &others {
+        minority.iter().for_each(|near| cluster.faults.cut(*near, *far));
     }
-    let name = cluster.create_one(follower).await;
-
-    cluster.faults.cut(leader, follower);
-    cluster.node(follower).status().wait_for(|s| !s.ready).await.expect("a status");
-    let before = rests();
-    tokio::time::sleep(Duration::from_millis(500)).await;
-    assert_eq!(rests(), before, "a member is silent");
+    tokio::time::timeout(TIMEOUT, status.wait_for(|s| !s.ready)).await.expect("in time").expect("a status");
     cluster.faults.heal();
-    rest(2).await;
-    let now = cluster.node(leader).status().borrow().clone();
-    assert_eq!((now.leader, now.term), (Some(leader), term), "the leader is the same, in the same term");
+    tokio::time::timeout(TIMEOUT, status.wait_for(|s| s.ready)).await.expect("in time").expect("a status");
+}
 
-    for peer in (1..=3).filter(|id| *id != leader) {
-        cluster.faults.cut(leader, peer);
-    }
-    let cut = Instant::now();
-    cluster.node(leader).status().wait_for(|s| !s.leads).await.expect("a status");
-    let new = cluster.leader_other_than(leader).await;
-    eprintln!("a leader at rest was replaced after {:?}", cut.elapsed());
-    assert!(sees(cluster.node(new), &name).await);
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn masters_wait_when_all_disks_stall() {
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    let follower = cluster.follower().await;
+    cluster.create_one(follower).await;
+    let term = cluster.node(leader).status().borrow().term;
+    let retries = || cluster.node(follower).metrics().propose_retries.load(Ordering::Relaxed);
+    let before = retries();
+    (1..=3).for_each(|id| cluster.faults.hang_disk(id));
+    let mut write = std::pin::pin!(cluster.create_one(follower));
+    let early = tokio::time::timeout(Duration::from_secs(4), &mut write).await;
+    cluster.faults.heal();
+    assert!(early.is_err(), "it was written without a disk");
+    write.await;
+    assert_eq!(retries(), before, "a proposal under way is not sent again");
+    assert!(cluster.statuses().iter().all(|s| s.term == term && s.ready), "{:?}", cluster.statuses());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leadership_returns_to_the_master_with_the_highest_priority() {
+    let mut cluster = Cluster::new(3);
+    cluster.timings = [200, 100, 0].map(|leader_priority| Timing { leader_priority, ..Timing::default() }).into();
+    cluster.start_all().await;
+    cluster.create_one(3).await;
+    cluster.kill(1).await;
+    cluster.create_one(3).await;
+    let preferred = cluster.start_one(1).await;
+    wait_for("the preferred master to lead", || preferred.status().borrow().leads.then_some(())).await;
+    cluster.create_one(3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -316,7 +320,7 @@ async fn a_quorum_that_is_late_once_causes_no_election() {
         }
         let cut = Instant::now();
         tokio::time::sleep(HICCUP).await;
-        let has_lapsed = !cluster.node(leader).status().borrow().leads;
+        assert!(cluster.node(leader).status().borrow().leads, "a lapse would restart the controllers");
         cluster.faults.heal();
         if cut.elapsed() > HICCUP_MAX {
             continue;
@@ -325,7 +329,7 @@ async fn a_quorum_that_is_late_once_causes_no_election() {
         let now = cluster.node(leader).status().borrow().clone();
         assert_eq!((now.leader, now.term), (Some(leader), term), "the leader is the same, in the same term");
         hiccups += 1;
-        lapses += u64::from(has_lapsed);
+        lapses += cluster.node(leader).metrics().lease_lapses.load(Ordering::Relaxed);
     }
     assert!(lapses > 0, "no lease lapsed, so nothing was shown");
 }

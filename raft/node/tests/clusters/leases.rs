@@ -63,7 +63,7 @@ async fn a_lease_expires_when_it_is_not_renewed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_leader_grants_every_lease_its_full_time() {
+async fn a_new_leader_ends_no_lease_early() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     grant(cluster.node(leader), 1).await;
@@ -120,4 +120,29 @@ async fn many_renewals_share_messages() {
     let answers = futures::future::join_all(asks).await;
     assert!(answers.into_iter().all(|answer| answer.expect("an answer")[0].is_some()));
     eprintln!("2000 renewals at once through a follower: {:?}", began.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leases_keep_their_remaining_time_across_leaders() {
+    const LONG: Duration = Duration::from_secs(600);
+    let mut cluster = Cluster::start(3).await;
+    let left =
+        async |node: &Node, id| node.lease_times(vec![id], Instant::now() + TIMEOUT).await.unwrap()[0].unwrap().left;
+    for id in [1, 2] {
+        run(cluster.node(1), Command::LeaseGrant { id, ttl_s: 600 }).await;
+    }
+    for _ in 0..3 {
+        let leader = cluster.leader().await;
+        let follower = cluster.node(cluster.follower().await).clone();
+        // The time that the next leader must not give back.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let before = left(&follower, 1).await;
+        let renewed = Instant::now();
+        assert!(renew(&follower, 2).await);
+        cluster.kill(leader).await;
+        let after = left(&follower, 1).await;
+        assert!(after <= before + Duration::from_millis(10), "{before:?}, then {after:?}");
+        assert!(left(&follower, 2).await + renewed.elapsed() >= LONG, "a renewal was lost");
+        cluster.start_one(leader).await.status().wait_for(|status| status.ready).await.unwrap();
+    }
 }

@@ -1,18 +1,10 @@
 //! The peer port refuses wrong headers and certificates, and leaves out answers that nobody needs.
 
-use std::sync::Arc;
-
 use api_proto::peer::append_response::Result as Answer;
 use api_proto::peer::peer_client::PeerClient;
 use api_proto::peer::{AppendRequest, AppendResponse, Ballot, Header, VoteRequest};
 use futures::TryStreamExt;
 use raft_node::{MASTERS_GROUP, PEER_NAME, PROTOCOL_VERSION};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, RootCertStore};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 use tonic::Code;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Identity};
 
@@ -64,29 +56,6 @@ async fn only_certificates_of_members_are_accepted() {
     let mut client = client(&cluster, "system:nodes").await;
     let refused = client.pre_vote(ask(None)).await.expect_err("no master");
     assert_eq!(refused.code(), Code::PermissionDenied);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_members_are_served_in_frames() {
-    let cluster = Cluster::start(1).await;
-    let frame =
-        |letter: u8, payload: &[u8]| [&[0, 0, 0, payload.len() as u8][..], &[0; 8], &[letter], payload].concat();
-    for (organization, expected) in [(MASTERS_GROUP, Some(frame(b'w', &[0; 4]))), ("system:nodes", None)] {
-        let tls = cluster.authority.issue(organization);
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(tls.ca_pem.as_bytes()).unwrap()).unwrap();
-        let chain = vec![CertificateDer::from_pem_slice(tls.cert_pem.as_bytes()).unwrap()];
-        let key = PrivateKeyDer::from_pem_slice(tls.key_pem.as_bytes()).unwrap();
-        let mut config =
-            ClientConfig::builder().with_root_certificates(roots).with_client_auth_cert(chain, key).unwrap();
-        config.alpn_protocols = vec![b"trireme-peer/1".to_vec()];
-        let socket = TcpStream::connect(cluster.config(1).peer_listen).await.unwrap();
-        let connect = TlsConnector::from(Arc::new(config)).connect(PEER_NAME.try_into().unwrap(), socket);
-        let (mut stream, mut answer) = (connect.await.unwrap(), vec![0; 17]);
-        let pinged = stream.write_all(&frame(b'p', &[])).await;
-        let answered = pinged.and(stream.read_exact(&mut answer).await);
-        assert_eq!(answered.ok().map(|_| answer), expected, "{organization}");
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

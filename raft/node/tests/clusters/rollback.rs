@@ -101,3 +101,26 @@ async fn a_majority_that_went_back_does_not_start_and_keeps_its_data() {
         assert!(data.join("log").exists() && !data.join("damaged").exists(), "the data are kept");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_member_does_not_vote_while_its_witness_is_away() {
+    let (mut cluster, exits) = Cluster::new_with_exits(3);
+    cluster.start_all().await;
+    let witness = cluster.leader().await;
+    let victim = witness % 3 + 1;
+    let lagging = victim % 3 + 1;
+    cluster.create_one(lagging).await;
+    cluster.stop(lagging).await;
+    let copy = copy_and_write_more(&mut cluster, victim).await;
+    copy_folder(&copy, &cluster.config(victim).data_dir);
+    for id in [victim, lagging] {
+        cluster.faults.cut(witness, id);
+        cluster.start_one(id).await;
+    }
+    let elected = tokio::time::timeout(Duration::from_secs(2), cluster.leader_other_than(witness)).await;
+    assert!(elected.is_err(), "{elected:?} leads without the acknowledged writes");
+    cluster.faults.heal();
+    let (who, why) = wait_for("the fence", || exits.lock().expect("a list").first().cloned()).await;
+    assert!(who == victim && why.contains("went back in time"), "{who}: {why}");
+    assert!(sees(cluster.node(lagging), "n21").await);
+}

@@ -31,6 +31,19 @@ async fn a_leader_stays_and_reads_succeed_on_a_slow_network() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn distant_members_with_slow_disks_replace_their_leader() {
+    let mut cluster = Cluster::start_delayed(3, Duration::from_millis(150)).await;
+    (1..=3).for_each(|id| cluster.faults.slow_disk(id, Duration::from_millis(200)));
+    let follower = cluster.follower().await;
+    cluster.create_one(follower).await;
+    let timing = cluster.node(follower).timing();
+    assert!(timing.round_trip_us >= 300_000 && timing.election_timeout_us >= 920_000, "{timing:?}");
+    cluster.kill(cluster.leader().await).await;
+    cluster.create_one(follower).await;
+    cluster.faults.heal();
+}
+
 /// Connections from one member to another: for votes and heartbeats, for entries, for proposals.
 const LANES: usize = 3;
 

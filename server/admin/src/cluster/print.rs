@@ -29,8 +29,28 @@ pub fn status(output: Output, status: &v1::ClusterStatusResponse) -> Result<()> 
     }
     let changing = if status.changing { ", the voters are changing" } else { "" };
     let v1::ClusterStatusResponse { cluster_id, term, last_index, level, .. } = status;
-    say!("\ncluster {cluster_id}, term {term}, index {last_index}, level {level}{changing}");
+    say!(
+        "\n{}cluster {cluster_id}, term {term}, index {last_index}, level {level}{changing}",
+        timing(status).unwrap_or_default()
+    );
     Ok(())
+}
+
+/// A line with the ranges of the members' measurements and timeouts; `None` when no member reports them.
+fn timing(status: &v1::ClusterStatusResponse) -> Option<String> {
+    let range = |micros: fn(v1::MemberTiming) -> u64| {
+        let all = || status.members.iter().filter_map(|member| member.timing).map(|it| micros(it).div_ceil(1000));
+        let least = all().min()?;
+        let most = all().max()?;
+        Some(if least == most { format!("{most} ms") } else { format!("{least} to {most} ms") })
+    };
+    Some(format!(
+        "round trip {}, sync {}, heartbeat {}, election timeout {}\n",
+        range(|it| it.round_trip_us)?,
+        range(|it| it.sync_us)?,
+        range(|it| it.heartbeat_interval_us)?,
+        range(|it| it.election_timeout_us)?,
+    ))
 }
 
 /// Prints a change of one member.
@@ -111,6 +131,13 @@ fn status_value(status: &v1::ClusterStatusResponse) -> Value {
                 "lag": status.last_index.saturating_sub(member.matched_index),
                 "silentMilliseconds": member.silent_ms,
                 "note": member.note,
+                "timing": member.timing.map(|timing| json!({
+                    "roundTripMicroseconds": timing.round_trip_us,
+                    "syncMicroseconds": timing.sync_us,
+                    "heartbeatIntervalMicroseconds": timing.heartbeat_interval_us,
+                    "electionTimeoutMicroseconds": timing.election_timeout_us,
+                    "leaderPriority": timing.leader_priority,
+                })),
             })
         })
         .collect();

@@ -32,6 +32,7 @@ impl Collector for StoreMetrics {
         let (progress, status) = (self.node.raft_status(), self.node.status().borrow().clone());
         self.histograms(&mut encoder)?;
         self.counters(&mut encoder)?;
+        self.timing(&mut encoder)?;
         self.lag(&mut encoder, &status)?;
         let snapshot = self.node.snapshot();
         let levels = self.node.levels();
@@ -102,6 +103,23 @@ impl StoreMetrics {
             1.0,
         )?;
         encode(encoder, "trireme_raft_batch_reads", "Reads that shared a confirmation", &metrics.batch_reads, 1.0)
+    }
+
+    fn timing(&self, encoder: &mut DescriptorEncoder<'_>) -> Written {
+        let timing = self.node.timing();
+        for (name, help, micros) in [
+            ("trireme_raft_round_trip_seconds", "Round trip that the timeouts follow", timing.round_trip_us),
+            ("trireme_raft_heartbeat_interval_seconds", "Heartbeat interval in force", timing.heartbeat_interval_us),
+            ("trireme_raft_election_timeout_seconds", "Election timeout in force", timing.election_timeout_us),
+        ] {
+            ConstGauge::new(micros as f64 / 1e6).encode(encoder.encode_descriptor(
+                name,
+                help,
+                None,
+                MetricType::Gauge,
+            )?)?;
+        }
+        gauge(encoder, "trireme_raft_leader_priority", "Leader priority of this member", timing.leader_priority.into())
     }
 
     fn counters(&self, encoder: &mut DescriptorEncoder<'_>) -> Written {

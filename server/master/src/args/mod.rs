@@ -59,6 +59,16 @@ pub struct Args {
     /// Bytes a second that the scrub reads; 0 turns it off.
     #[arg(long, default_value_t = Scrub::default().bytes_per_second, env = "TRIREME_SCRUB_RATE")]
     pub(super) scrub_rate: u64,
+    /// Interval between the leader's heartbeats: 80ms, or milliseconds. Use the same value on all masters.
+    #[arg(long, value_name = "TIME", default_value_t = raft_node::Timing::default().heartbeat.as_millis() as u64,
+           value_parser = api_duration::flag::milliseconds::<u64>, env = "TRIREME_HEARTBEAT_INTERVAL")]
+    pub(super) heartbeat_interval: u64,
+    /// How long a leader may be silent before an election: 1s, or milliseconds. By default it follows the measured round trips.
+    #[arg(long, value_name = "TIME", value_parser = api_duration::flag::milliseconds::<u64>, env = "TRIREME_ELECTION_TIMEOUT")]
+    pub(super) election_timeout: Option<u64>,
+    /// Leadership moves to the healthy master with the highest priority.
+    #[arg(long, value_name = "NUMBER", default_value_t = raft_node::Timing::default().leader_priority, env = "TRIREME_LEADER_PRIORITY")]
+    pub(super) leader_priority: u32,
     /// A first member, `<id>=<name>,<peer address>,<api address>[,<etcd url>]`; once for each, the same on all.
     #[arg(long = "member", required_unless_present = "join", env = "TRIREME_MEMBERS", value_delimiter = ';')]
     pub(super) members: Vec<FirstMember>,

@@ -79,6 +79,13 @@ impl v1::cluster_server::Cluster for Service {
             matched_index: m.matched_index,
             silent_ms: u64::try_from(m.silent.as_millis()).unwrap_or(u64::MAX),
             note: m.note,
+            timing: m.timing.map(|timing| v1::MemberTiming {
+                round_trip_us: timing.round_trip_us,
+                sync_us: timing.sync_us,
+                heartbeat_interval_us: timing.heartbeat_interval_us,
+                election_timeout_us: timing.election_timeout_us,
+                leader_priority: timing.leader_priority,
+            }),
         });
         Ok(Response::new(v1::ClusterStatusResponse {
             cluster_id: self.node.cluster_id().to_owned(),

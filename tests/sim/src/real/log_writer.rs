@@ -100,7 +100,7 @@ impl environment::LogWriter for LogWriter {
         Ok((0, None))
     }
 
-    fn append(&self, records: Records, _bytes: usize, done: Done) {
+    fn append(&self, records: Records, done: Done) {
         let write = Write::Append(records());
         if planted!(NoFsync) {
             self.write(write, None);

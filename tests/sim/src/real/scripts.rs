@@ -41,7 +41,7 @@ fn late_answers(rng: &mut Rng, _: &mut Plan) -> Vec<ScheduledFault> {
     (0..4).map(|round| fault("late answers", 800_000 + round * 1_400_000, 880_000, rng)).collect()
 }
 
-/// While the leader holds entries back from a spare follower, it loses some followers and then all, and the members change.
+/// While one client writes at the leader, it loses some followers and then all, and the members change.
 fn spare_follower(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
     (plan.settings.links.delay_us, plan.settings.sync_us) = ((100, 1_000), (50, 500));
     let row = workloads::ALL.iter().position(|workload| workload.name == "at_leader").expect("a workload's name");

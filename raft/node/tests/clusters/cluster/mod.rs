@@ -70,6 +70,8 @@ pub struct Cluster {
     pub compaction: Compaction,
     pub autopilot: Autopilot,
     pub scrub: Scrub,
+    /// By slot; the default for the rest.
+    pub timings: Vec<Timing>,
     pub cluster_id: String,
     pub nodes: Vec<Option<Arc<Node>>>,
     /// Gets the reasons when members end their process. Without it the test fails then.
@@ -133,6 +135,7 @@ impl Cluster {
             limits: Limits::default(),
             compaction: Compaction::default(),
             scrub: Scrub::default(),
+            timings: Vec::new(),
             autopilot: Autopilot {
                 fresh: Duration::from_millis(700),
                 dead_after: Duration::from_millis(1000),
@@ -235,7 +238,7 @@ impl Cluster {
             initial_members: if is_first { self.members[..self.first].to_vec() } else { Vec::new() },
             tls: watch::Sender::new(self.authority.issue(MASTERS_GROUP)).subscribe(),
             keyring: keyring(),
-            timing: Timing::default(),
+            timing: self.timings.get(slot as usize - 1).copied().unwrap_or_default(),
             compaction: self.compaction,
             limits: self.limits,
             autopilot: self.autopilot,
@@ -287,7 +290,11 @@ impl Cluster {
     pub async fn leader_other_than(&self, old: u64) -> u64 {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            let leader = self.running().map(|n| n.status().borrow().clone()).find(|s| s.leads && s.id != old);
+            let leader = self
+                .running()
+                .map(|n| n.status().borrow().clone())
+                .filter(|s| s.leads && s.id != old)
+                .max_by_key(|s| s.term);
             if let Some(status) = leader {
                 return status.id;
             }

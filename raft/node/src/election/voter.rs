@@ -1,0 +1,109 @@
+//! This member's part in elections: its answers to pre-votes and votes, and its own candidacy.
+//!
+//! A working leader is protected by the pre-vote alone. A candidate that has passed it has raised its term, and so deposes the
+//! leader in any case. openraft's own lease has a fixed length, and is overridden here; no read depends on it.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
+use tokio::sync::{Mutex, mpsc};
+use tonic::Status;
+
+use crate::context::Context;
+use crate::raft::{raft_stopped, read_state};
+use crate::types::{LeaderId, TypeConfig, Vote};
+
+/// No member has this id: a transfer of leadership to it only ends openraft's lease.
+const NOBODY: u64 = 0;
+
+/// Something that moves the election timer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Event {
+    /// The process of this leader is gone.
+    LeaderDied(u64),
+    /// Another member is about to stand: it has this member's pre-vote, or the leader has chosen it.
+    OtherStands,
+    /// A member has lost the leader, and its log is too short for this member's vote.
+    ShorterLogStands,
+}
+
+/// Votes and stands for this member.
+pub(crate) struct Voter {
+    context: Context,
+    /// Held while a vote is with the Raft core, and while this member decides to stand. openraft stands in the term after its
+    /// current vote, so right after granting one it would unseat the winner.
+    voting: Mutex<()>,
+    /// Set until this member's disk is known to be current: see `repair/rollback.rs`.
+    pub(crate) abstains: AtomicBool,
+    events: mpsc::UnboundedSender<Event>,
+}
+
+type Answer = Result<VoteResponse<TypeConfig>, Status>;
+
+impl Voter {
+    pub(crate) fn new(context: Context, events: mpsc::UnboundedSender<Event>) -> Self {
+        Self { context, voting: Mutex::default(), abstains: AtomicBool::new(true), events }
+    }
+
+    pub(crate) fn notify(&self, event: Event) {
+        // An error: this member stops.
+        let _ = self.events.send(event);
+    }
+
+    /// Answers whether this member would vote for a candidate.
+    pub(crate) async fn pre_vote(&self, request: VoteRequest<TypeConfig>) -> Answer {
+        self.check_participation()?;
+        let mut answer = self.context.raft.pre_vote(request.clone()).await.map_err(raft_stopped)?;
+        // A leader that asks has restarted or stepped down.
+        let is_of_leader = request.vote.leader_id.node_id == answer.vote.leader_id.node_id;
+        let is_vacant = is_of_leader || !self.has_leader(answer.vote);
+        let is_up_to_date = request.last_log_id >= answer.last_log_id;
+        answer.vote_granted = is_vacant && is_up_to_date && request.vote >= answer.vote;
+        if answer.vote_granted {
+            self.notify(Event::OtherStands);
+        } else if is_vacant && !is_up_to_date && answer.vote.committed {
+            self.notify(Event::ShorterLogStands);
+        }
+        Ok(answer)
+    }
+
+    /// Answers a request for this member's vote, once that is durable.
+    pub(crate) async fn vote(&self, mut request: VoteRequest<TypeConfig>) -> Answer {
+        self.check_participation()?;
+        let _voting = self.voting.lock().await;
+        request.leadership_transfer_from = self.current_vote().await;
+        self.context.raft.vote(request).await.map_err(raft_stopped)
+    }
+
+    /// Begins a pre-vote, unless this member has voted or heard a leader since its timer was set for `expired`. Returns its vote.
+    pub(super) async fn stand(&self, expired: LeaderId) -> Option<LeaderId> {
+        let _voting = self.voting.lock().await;
+        let vote = self.current_vote().await?;
+        if vote.leader_id <= expired && !self.has_leader(vote) && self.check_participation().is_ok() {
+            let end_lease = TransferLeaderRequest::new(vote, NOBODY, None);
+            self.context.raft.handle_transfer_leader(end_lease).await.ok()?.ok()?;
+            self.context.raft.trigger().elect(true).await.ok()?;
+        }
+        Some(vote.leader_id)
+    }
+
+    /// The metrics show a vote only once it is durable.
+    async fn current_vote(&self) -> Option<Vote> {
+        read_state(&self.context.raft, |state| *state.vote_ref()).await
+    }
+
+    fn has_leader(&self, vote: Vote) -> bool {
+        let Context { peers, leader_contact, .. } = &self.context;
+        if vote.committed && vote.leader_id.node_id == self.context.id() {
+            return !peers.followers.lacks_quorum.load(Ordering::Relaxed) && !peers.pause.is_silent();
+        }
+        leader_contact.last(vote.leader_id).is_some_and(|heard| heard.elapsed() < peers.timeouts.lease())
+    }
+
+    fn check_participation(&self) -> Result<(), Status> {
+        if self.abstains.load(Ordering::Relaxed) {
+            return Err(Status::unavailable("this member does not vote until the others have confirmed its log"));
+        }
+        Ok(())
+    }
+}

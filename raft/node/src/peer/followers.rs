@@ -1,0 +1,138 @@
+//! What a leader learns from the answers to its heartbeats: round trips, gaps in links, and the followers' reports.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use api_proto::peer as pb;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+/// The round trip is the median of this many, so that a lost packet or a pause does not count.
+const SAMPLES: usize = 5;
+
+/// An answer this much later than expected is a gap. A single lost packet is replaced sooner.
+const GAP: Duration = Duration::from_millis(120);
+
+/// Gaps that are further apart leave time for every request.
+const GAP_MEMORY: Duration = Duration::from_millis(1200);
+
+/// A message of this size fills a narrow link for as long as a gap lasts.
+pub(crate) const BULK_BYTES: usize = 128 << 10;
+
+/// The entries in flight take this long to reach four followers at 10 Mbit/s.
+const BULK_LASTS: Duration = Duration::from_secs(15);
+
+/// One follower, as its leader sees it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Follower {
+    round_trips: VecDeque<Duration>,
+    pub(crate) answered: Option<Instant>,
+    pub(crate) report: pb::FollowerReport,
+    is_in_gap: bool,
+    /// When the last two gaps were seen.
+    gaps: [Option<Instant>; 2],
+}
+
+impl Follower {
+    pub(crate) fn round_trip(&self) -> Duration {
+        let mut sorted = Vec::from(self.round_trips.clone());
+        sorted.sort_unstable();
+        sorted.get(sorted.len().saturating_sub(1) / 2).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn has_answered_within(&self, time: Duration) -> bool {
+        self.answered.is_some_and(|at| at.elapsed() < time)
+    }
+
+    /// The number of recent gaps, up to two.
+    pub(crate) fn gaps(&self) -> usize {
+        self.gaps.iter().flatten().filter(|seen| seen.elapsed() < GAP_MEMORY).count()
+    }
+
+    /// Records that a heartbeat has been unanswered for this long. A link that has become slow, or a busy process, makes no gaps.
+    pub(crate) fn record_wait(&mut self, waited: Duration) {
+        let Some(&latest) = self.round_trips.back() else { return };
+        let expected = (self.round_trip() * 3).max(latest) + Duration::from_micros(self.report.scheduling_delay_us) * 2;
+        if waited >= expected + GAP {
+            self.gaps = [Some(Instant::now()), self.gaps[usize::from(self.is_in_gap)]];
+            self.is_in_gap = true;
+        }
+    }
+
+    pub(crate) fn record_answer(&mut self, round_trip: Duration, report: pb::FollowerReport) {
+        if self.round_trips.len() == SAMPLES {
+            self.round_trips.pop_front();
+        }
+        self.round_trips.push_back(round_trip);
+        self.answered = Some(Instant::now());
+        self.report = report;
+        self.is_in_gap = false;
+    }
+}
+
+/// The followers of this member while it leads.
+#[derive(Debug, Default)]
+pub(crate) struct Followers {
+    all: Mutex<BTreeMap<u64, Follower>>,
+    /// Notified at each answer.
+    pub(crate) answered: Notify,
+    /// Whether no quorum has answered within the election timeout.
+    pub(crate) lacks_quorum: AtomicBool,
+    /// When a message of [`BULK_BYTES`] was last sent.
+    pub(crate) bulk_sent: Mutex<Option<Instant>>,
+    /// Each transfer of a snapshot holds a clone.
+    pub(crate) snapshots: Arc<()>,
+}
+
+impl Followers {
+    pub(crate) fn get(&self, id: u64) -> Follower {
+        self.all.lock().get(&id).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn update(&self, id: u64, change: impl FnOnce(&mut Follower)) {
+        change(self.all.lock().entry(id).or_default());
+    }
+
+    pub(crate) fn clear(&self) {
+        self.all.lock().clear();
+    }
+
+    pub(crate) fn is_sending_snapshot(&self) -> bool {
+        Arc::strong_count(&self.snapshots) > 1
+    }
+
+    /// Whether this member's own data may fill its links. Another leader would have to send the same.
+    pub(crate) fn is_sending_bulk(&self) -> bool {
+        self.is_sending_snapshot() || self.bulk_sent.lock().is_some_and(|at| at.elapsed() < BULK_LASTS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_answers_that_are_late_for_their_link_are_gaps() {
+        // Round trips, the follower's scheduling delay, the median, and the gaps.
+        for (samples, delay_ms, median_ms, gaps) in [
+            (&[1, 1, 200, 1, 1][..], 0, 1, 1),
+            (&[1, 1, 200, 1, 200], 0, 1, 2),
+            (&[1, 1, 200, 1, 200], 75, 1, 0),
+            (&[1, 1, 1, 300, 300, 300], 0, 300, 1),
+            (&[300, 300, 750, 300, 750], 0, 300, 0),
+            (&[1, 1, 200, 1, 1500], 0, 1, 1),
+        ] {
+            let mut follower = Follower::default();
+            for sample in samples.iter().copied().map(Duration::from_millis) {
+                tokio::time::advance(sample).await;
+                follower.record_wait(sample);
+                let report = pb::FollowerReport { scheduling_delay_us: delay_ms * 1000, ..Default::default() };
+                follower.record_answer(sample, report);
+            }
+            assert_eq!((follower.round_trip().as_millis(), follower.gaps()), (median_ms, gaps), "{samples:?}");
+        }
+    }
+}
