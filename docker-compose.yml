@@ -40,6 +40,8 @@ x-master: &master
     TRIREME_CLUSTER_ID: ${TRIREME_CLUSTER_ID:-compose}
     TRIREME_DATA_DIR: &data /data/store
     TRIREME_TLS_DIR: &tls /tls
+    # It must outlast the data volume, and /tls is read-only.
+    TRIREME_MEMBER_LIST_DIR: &members /backups
     TRIREME_API_LISTEN: &api 0.0.0.0:6443
     TRIREME_PEER_LISTEN: &peer 0.0.0.0:2380
     TRIREME_BACKUP_TO: &backups ${TRIREME_BACKUP_TO:-/backups}
@@ -64,6 +66,7 @@ x-joiner: &joiner
     <<: *log
     TRIREME_DATA_DIR: *data
     TRIREME_TLS_DIR: *tls
+    TRIREME_MEMBER_LIST_DIR: *members
     TRIREME_API_LISTEN: *api
     TRIREME_PEER_LISTEN: *peer
     TRIREME_BACKUP_TO: *backups

@@ -243,3 +243,36 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: nodes}
             exp_annotations: {summary: 'Nodes at nodes cannot renew their leases', runbook: 'docs/operate/alerts.md#triremenodeleasesfail'}
+  # One namespace fills the store, beside a larger one that does not grow.
+  - interval: 1m
+    input_series:
+      - {series: 'trireme_store_memory_budget_bytes{instance="m1"}', values: '102400x100'}
+      - {series: 'trireme_store_size_bytes{instance="m1"}', values: '51200+512x100'}
+      - {series: 'trireme_store_resource_bytes{instance="m1", resource="pods", namespace="shop"}', values: '51200x100'}
+      - {series: 'trireme_store_resource_bytes{instance="m1", resource="secrets", namespace="ci"}', values: '0+512x100'}
+      - {series: 'trireme_raft_lease_lapses_total{instance="m1"}', values: '0x50 1+1x50'}
+    alert_rule_test:
+      - {eval_time: 50m, alertname: TriremeLeaseLapses, exp_alerts: []}
+      - {eval_time: 50m, alertname: TriremeStoreNearBudget, exp_alerts: []}
+      - {eval_time: 50m, alertname: TriremeStoreGrowing, exp_alerts: []}
+      - {eval_time: 80m, alertname: TriremeStoreFull, exp_alerts: []}
+      - eval_time: 80m
+        alertname: TriremeLeaseLapses
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: 'The leader lost contact with its quorum 15 times in 15 minutes', runbook: 'docs/operate/alerts.md#triremeleaselapses'}
+      - eval_time: 80m
+        alertname: TriremeStoreNearBudget
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: 'The store uses 90% of its memory budget', runbook: 'docs/operate/alerts.md#triremestorenearbudget'}
+      - eval_time: 80m
+        alertname: TriremeStoreGrowing
+        exp_alerts:
+          - exp_labels: {severity: warning, resource: secrets, namespace: ci}
+            exp_annotations: {summary: 'The store is near its memory budget, and secrets in namespace "ci" grew by 30kiB in an hour', runbook: 'docs/operate/alerts.md#triremestoregrowing'}
+      - eval_time: 100m
+        alertname: TriremeStoreFull
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations: {summary: 'The store is at its memory budget, and refuses writes that grow it', runbook: 'docs/operate/alerts.md#triremestorefull'}

@@ -37,6 +37,13 @@ groups:
         annotations:
           summary: The leader changed {{ $value | humanize }} times within a quarter of an hour
           runbook: docs/operate/alerts.md#triremeleaderchanges
+      - alert: TriremeLeaseLapses
+        expr: sum(increase(trireme_raft_lease_lapses_total[15m])) > 5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The leader lost contact with its quorum {{ $value | humanize }} times in 15 minutes
+          runbook: docs/operate/alerts.md#triremeleaselapses
       - alert: TriremeReplicationLag
         expr: max by (peer) (trireme_raft_replication_lag_entries) > 10000
         for: 1m
@@ -77,6 +84,27 @@ groups:
         annotations:
           summary: The data disk of {{ $labels.instance }} is filling up
           runbook: docs/operate/alerts.md#triremediskfilling
+      - alert: TriremeStoreNearBudget
+        expr: max(trireme_store_size_bytes / trireme_store_memory_budget_bytes) > 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The store uses {{ $value | humanizePercentage }} of its memory budget
+          runbook: docs/operate/alerts.md#triremestorenearbudget
+      # A series that is younger than an hour counts with its whole size.
+      - alert: TriremeStoreGrowing
+        expr: topk(3, max by (resource, namespace) (trireme_store_resource_bytes - trireme_store_resource_bytes offset 1h or trireme_store_resource_bytes)) > scalar(min(trireme_store_memory_budget_bytes)) / 1000 and on () max(trireme_store_size_bytes / trireme_store_memory_budget_bytes) > 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The store is near its memory budget, and {{ $labels.resource }} in namespace "{{ $labels.namespace }}" grew by {{ $value | humanize1024 }}B in an hour
+          runbook: docs/operate/alerts.md#triremestoregrowing
+      - alert: TriremeStoreFull
+        expr: max(trireme_store_size_bytes / trireme_store_memory_budget_bytes) >= 1
+        labels: {severity: critical}
+        annotations:
+          summary: The store is at its memory budget, and refuses writes that grow it
+          runbook: docs/operate/alerts.md#triremestorefull
       - alert: TriremeApiErrors
         expr: sum(rate(apiserver_request_total{code=~"5.."}[5m])) / sum(rate(apiserver_request_total[5m])) > 0.01
         for: 5m

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 /// Everything that [`Node::start`](crate::Node::start) needs.
 #[derive(Clone)]
 pub struct NodeConfig {
-    /// This member's id: that of a first member, or the one that it joined under. 0 when it has to ask for one. Read
+    /// This member's id: that of a first member, or the one that it joined under. With 0 it asks for one, and founds no cluster. Read
     /// only while the data folder is empty; afterwards the folder has it.
     pub id: u64,
     /// Its name, as in `m1`.
@@ -236,6 +236,8 @@ pub struct Limits {
     pub proposal_bytes: usize,
     /// Free space on the disk below which writes are refused.
     pub reserve_bytes: u64,
+    /// The store's memory budget; `None` derives it from the memory of the smallest voter.
+    pub memory_budget_bytes: Option<u64>,
 }
 
 impl Default for Limits {
@@ -247,6 +249,7 @@ impl Default for Limits {
             proposal_bytes: 16 << 20,
             // The buffers of log and state, and what flushes, an election and a small compaction write besides.
             reserve_bytes: 128 << 20,
+            memory_budget_bytes: None,
         }
     }
 }

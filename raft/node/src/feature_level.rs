@@ -1,60 +1,32 @@
-//! Feature levels: what a build writes, to the log or to other members, that earlier builds cannot read.
+//! The cluster's feature level: the lowest level of its members, so that masters can be replaced one at a time.
 //!
-//! A cluster works at the lowest level of its members, so that masters can be replaced by a newer build one after the
-//! other. Members tell the leader their level in every consistency check, and the leader tells them the cluster's. A
-//! member that is away counts with the level that it reported last, and with the lowest when this leader has never
-//! heard it.
-//!
-//! A new format gets a [`Feature`] here. The code that writes it asks [`FeatureLevels::allow`] first.
+//! The leader collects the members' levels in its consistency checks, and stores the cluster's in the replicated state. It also
+//! announces it in each check, because leaders of earlier releases do not update the stored one. The lower of the two counts.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// The format that each level adds. Numbers are never reused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u32)]
-pub enum Feature {
-    /// The formats of the first builds.
-    Plain = 1,
-    /// Log entries are compressed.
-    CompressedEntries = 2,
-    /// Leases of the etcd API may have negative ids, and its users may be authenticated.
-    EtcdUsers = 3,
-    /// Tokens of ServiceAccounts are signed with ES256, and name configured issuers.
-    SharedTokens = 4,
-    /// One command writes an object and the quotas that it is charged to.
-    AtomicObjects = 5,
-    /// Revoked certificates are refused, and one command claims a join token.
-    Revocations = 6,
-    /// Writes name their authors, and members keep the history of objects.
-    History = 7,
-    /// The state machine adds charges to the usage of quotas.
-    Charges = 8,
-    /// A write may carry the premise of its admission.
-    Premises = 9,
-}
+use bytes::Bytes;
+pub use raft_state::{FEATURE_LEVEL, Feature};
+use tokio::sync::watch;
 
-/// The highest level of this build.
-pub const FEATURE_LEVEL: u32 = Feature::Premises as u32;
+use crate::log::payload;
+use crate::state::applied::AppliedState;
+use crate::state::proposal;
+
+const FIRST: u32 = Feature::Plain as u32;
 
 /// The feature levels of this member and of its cluster.
 #[derive(Debug)]
 pub struct FeatureLevels {
     own: u32,
-    cluster: AtomicU32,
-    /// The cluster's last level above the first, which also stands for a level that is not known; lowered to what a member
-    /// has reported since.
-    reached: AtomicU32,
-    /// At the leader: the lowest level that a member has reported.
-    reported: AtomicU32,
+    /// 0 until a leader has announced a level.
+    announced: AtomicU32,
+    applied: watch::Receiver<AppliedState>,
 }
 
 impl FeatureLevels {
-    /// `own` is the level of this member. The cluster's counts as the lowest until it is known.
-    pub(crate) fn new(own: u32) -> Self {
-        let first = Feature::Plain as u32;
-        let own = own.clamp(first, FEATURE_LEVEL);
-        Self { own, cluster: first.into(), reached: first.into(), reported: own.into() }
+    pub(crate) fn new(own: u32, applied: watch::Receiver<AppliedState>) -> Self {
+        Self { own: own.clamp(FIRST, FEATURE_LEVEL), announced: AtomicU32::new(0), applied }
     }
 
     /// The level of this member.
@@ -62,59 +34,54 @@ impl FeatureLevels {
         self.own
     }
 
-    /// The level of the cluster, as the leader said last.
+    /// The level of the cluster. A new cluster has the first until all members have reported theirs.
     pub fn cluster(&self) -> u32 {
-        self.cluster.load(Ordering::Relaxed)
+        self.known().unwrap_or(FIRST)
     }
 
     /// Whether all members can read this format.
     pub fn allow(&self, feature: Feature) -> bool {
-        self.cluster() >= feature as u32
+        self.cluster().min(self.own) >= feature as u32
     }
 
-    /// Whether all members could read this format when their levels were last known. Unlike [`FeatureLevels::allow`] it
-    /// stays true under a new leader that has never heard the old one.
-    pub fn have_reached(&self, feature: Feature) -> bool {
-        self.reached.load(Ordering::Relaxed).min(self.own) >= feature as u32
-    }
-
-    /// At the leader: sets the cluster's level from what each other member reported last; `None` for one that never
-    /// did.
-    pub(crate) fn set_lowest(&self, others: &BTreeMap<u64, Option<u32>>) {
-        let reported = others.values().flatten().copied().fold(self.own, u32::min).max(Feature::Plain as u32);
-        self.reported.store(reported, Ordering::Relaxed);
-        self.set_cluster(lowest(self.own, others));
-        self.lower_to(reported);
-    }
-
-    /// At the leader: the lowest level that a member has reported.
-    pub(crate) fn lowest_reported(&self) -> u32 {
-        self.reported.load(Ordering::Relaxed)
-    }
-
-    /// Takes note that a member is known to have this level. Leaders that say 0 are of a build below [`Feature::History`].
-    pub(crate) fn lower_to(&self, reported: u32) {
-        let reported = if reported == 0 { Feature::Revocations as u32 } else { reported };
-        self.reached.fetch_min(reported, Ordering::Relaxed);
-    }
-
-    /// Sets the cluster's level.
-    pub(crate) fn set_cluster(&self, level: u32) {
-        let level = level.max(Feature::Plain as u32);
-        if level > Feature::Plain as u32 {
-            self.reached.store(level, Ordering::Relaxed);
-        }
-        let before = self.cluster.swap(level, Ordering::Relaxed);
-        if before != level {
-            tracing::debug!(before, level, "the cluster works at another level");
+    pub(crate) fn known(&self) -> Option<u32> {
+        let stored = self.applied.borrow().feature_level;
+        match self.announced.load(Ordering::Relaxed) {
+            0 => stored,
+            announced => Some(announced.min(stored.unwrap_or(announced))),
         }
     }
-}
 
-/// Builds that report no level are the first ones.
-fn lowest(own: u32, others: &BTreeMap<u64, Option<u32>>) -> u32 {
-    let first = Feature::Plain as u32;
-    others.values().map(|level| level.unwrap_or(first).max(first)).fold(own, u32::min)
+    /// The level above which this member sends no command. It does not wait for a raise to be stored: the leader does.
+    pub(crate) fn announced_limit(&self) -> u32 {
+        self.known().unwrap_or(self.own).max(self.announced.load(Ordering::Relaxed))
+    }
+
+    /// Joins proposals into the payload of an entry that all members can read.
+    pub(crate) fn payload<'a>(&self, proposals: impl Iterator<Item = &'a Bytes>) -> Bytes {
+        let limit = self.known().unwrap_or(self.own);
+        let lowered: Vec<Bytes> = proposals.map(|encoded| proposal::lower(encoded, limit)).collect();
+        payload::join(lowered.iter(), self.allow(Feature::CompressedEntries))
+    }
+
+    /// Records the lowest level that members have reported. It raises the cluster's only if all of them have reported.
+    pub(crate) fn record(&self, lowest: u32, is_of_all: bool) {
+        if is_of_all || lowest == FIRST || lowest < self.cluster() {
+            self.announced.store(lowest, Ordering::Relaxed);
+        }
+    }
+
+    /// Records what a leader announces. One that does not know the level announces the first.
+    pub(crate) fn follow(&self, level: u32, lowest_reported: u32) {
+        if level > FIRST {
+            self.record(level, true);
+        } else if lowest_reported > 0 {
+            self.record(lowest_reported, false);
+        } else if self.cluster() > Feature::AtomicObjects as u32 {
+            // Only releases up to that level omit the lowest report, so what this member knows is outdated.
+            self.record(FIRST, false);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -122,46 +89,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cluster_level_is_the_lowest_of_all_members() {
-        let check = |own: u32, others: &[Option<u32>], expected: u32| {
-            let others = (2..).zip(others.iter().copied()).collect();
-            assert_eq!(lowest(own, &others), expected, "{own} with {others:?}");
-        };
-        check(2, &[], 2);
-        check(2, &[Some(2), Some(2)], 2);
-        check(2, &[Some(2), Some(1)], 1);
-        check(1, &[Some(2), Some(2)], 1);
-        check(2, &[Some(2), None], 1);
-        check(2, &[Some(0)], 1);
-        check(2, &[Some(9), Some(9)], 2);
+    fn stored_level_holds_until_a_lower_one_is_announced() {
+        for (stored, announced, lowest_reported, expected) in [
+            (None, 1, 9, 1),
+            (None, 9, 9, 9),
+            (Some(9), 1, 9, 9),
+            (Some(9), 1, 5, 5),
+            (Some(9), 1, 1, 1),
+            (Some(9), 5, 0, 5),
+            (Some(9), 1, 0, 1),
+            (Some(5), 1, 0, 5),
+            (Some(5), 9, 9, 5),
+        ] {
+            let (_sender, applied) = watch::channel(AppliedState { feature_level: stored, ..AppliedState::default() });
+            let levels = FeatureLevels::new(FEATURE_LEVEL, applied);
+            levels.follow(announced, lowest_reported);
+            assert_eq!(levels.cluster(), expected, "{stored:?}, {announced}, {lowest_reported}");
+        }
     }
 
     #[test]
-    fn a_reached_level_outlasts_silence_and_no_lower_report() {
-        let check = |change: &dyn Fn(&FeatureLevels), expected: bool| {
-            let levels = FeatureLevels::new(FEATURE_LEVEL);
-            levels.set_cluster(FEATURE_LEVEL);
-            change(&levels);
-            assert_eq!(levels.have_reached(Feature::History), expected);
-        };
-        check(&|levels| levels.set_lowest(&[(2, None), (3, Some(FEATURE_LEVEL))].into()), true);
-        check(&|levels| levels.set_lowest(&[(2, None), (3, Some(5))].into()), false);
-        check(&|levels| levels.set_lowest(&[(2, Some(1))].into()), false);
-        check(&|levels| levels.lower_to(FEATURE_LEVEL), true);
-        check(&|levels| levels.lower_to(0), false);
-    }
-
-    #[test]
-    fn no_feature_is_allowed_before_the_cluster_level_is_known() {
-        let levels = FeatureLevels::new(FEATURE_LEVEL);
-        assert!(!levels.allow(Feature::CompressedEntries));
-        levels.set_lowest(&BTreeMap::new());
-        assert!(levels.allow(Feature::CompressedEntries));
-        levels.set_cluster(0);
-        assert_eq!(levels.cluster(), 1);
-        assert!(levels.have_reached(Feature::AtomicObjects));
-        levels.set_cluster(Feature::SharedTokens as u32);
-        assert!(!levels.have_reached(Feature::AtomicObjects), "a downgrade begins");
-        assert_eq!((FeatureLevels::new(0).own(), FeatureLevels::new(99).own()), (1, FEATURE_LEVEL));
+    fn leader_logs_no_command_above_the_level() {
+        use raft_state::{Attribution, Command};
+        let (_sender, applied) = watch::channel(AppliedState { feature_level: Some(5), ..AppliedState::default() });
+        let encode = |command| proposal::encode(proposal::ProposalIds { boot: 1, first: 1, low_water: 0 }, &[command]);
+        let forwarded = encode(Command::Attributed(Attribution::default(), Box::new(Command::AllocateMemberId)));
+        let logged = FeatureLevels::new(FEATURE_LEVEL, applied).payload([&forwarded].into_iter());
+        assert_eq!(payload::split(logged), Some(vec![encode(Command::AllocateMemberId)]));
     }
 }

@@ -135,6 +135,8 @@ pub struct Metrics {
     pub scrub_failures: AtomicU64,
     /// When the last pass without damage ended, in seconds since 1970; 0 before the first.
     pub scrub_completed_s: AtomicU64,
+    /// The memory that this process may use, which its owner keeps current; 0 when it is unknown.
+    pub memory_limit_bytes: AtomicU64,
     /// At the leader: log entries that each member lacks.
     replication_lag: Mutex<BTreeMap<u64, u64>>,
 }

@@ -11,9 +11,10 @@ use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use planted_bugs::planted;
 use raft_state::object_history::HistoryTable;
+use raft_state::store::memory_budget::{MemoryUsage, default_budget};
 use raft_state::store::{
-    BoxFuture, Cursor, Interruption, LeaseTime, Member, MemberKind, ProposeError, ReadError, ReadLevel, Rejection,
-    Store, StoreStatus, WatchError,
+    BoxFuture, Cursor, Interruption, LeaseTime, Member, MemberKind, PastRead, PastState, ProposeError, ReadError,
+    ReadLevel, Rejection, Store, StoreStatus, WatchError,
 };
 use raft_state::{Command, Outcome, Revision, Snapshot};
 use raft_trace::Span;
@@ -144,7 +145,7 @@ impl Node {
         self.admin.set_kind(id, MemberKind::Master, deadline.into()).await
     }
 
-    /// Makes a voter a learner until it is promoted again. When no other master is ready to vote, a second voter is
+    /// Makes a voter a learner until it is promoted again. When no other master is ready to vote, a second voter may be
     /// demoted with it, so that their number stays odd.
     ///
     /// # Errors
@@ -342,7 +343,8 @@ impl Node {
         if let Err(why) = self.refuse_when_stopping() {
             return rejected(Rejection::Stopping(why));
         }
-        if let Some(refusal) = self.write_refusal.check(&commands) {
+        let over_budget = || self.memory_usage()?.check(&commands, || self.snapshot());
+        if let Some(refusal) = self.write_refusal.check(&commands).or_else(over_budget) {
             return rejected(Rejection::ReadOnly(refusal));
         }
         let started = tokio::time::Instant::now();
@@ -485,6 +487,22 @@ impl Store for Node {
 
     fn status(&self) -> watch::Receiver<StoreStatus> {
         self.context.status.clone()
+    }
+
+    fn read_past(&self, read: PastRead, deadline: Instant) -> BoxFuture<'_, Result<PastState, ReadError>> {
+        Box::pin(async move {
+            self.read_now(ReadLevel::AtLeast(read.revision), deadline).await?;
+            self.context.reader.read_past(&read).await
+        })
+    }
+
+    fn memory_usage(&self) -> Option<MemoryUsage> {
+        let AppliedState { size_bytes, voter_memory_bytes, .. } = *self.context.applied.borrow();
+        // A leader of an earlier release stores none.
+        let memory = voter_memory_bytes.unwrap_or_else(|| self.metrics().memory_limit_bytes.load(Ordering::Relaxed));
+        let derived = (memory > 0).then(|| default_budget(memory));
+        let budget_bytes = self.context.config.limits.memory_budget_bytes.or(derived)?;
+        Some(MemoryUsage { used_bytes: size_bytes, budget_bytes })
     }
 
     fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {

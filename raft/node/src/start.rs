@@ -261,7 +261,7 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
     let (exit, leader_contact) = (hooks.exit, Arc::default());
     let context = Context { config, raft, peers, reader, applied, leader, leader_contact, status, metrics, exit };
 
-    let responder = maintenance::responder(&context, hash_history, hooks.faults);
+    let responder = maintenance::responder(&context, pending.clone(), hash_history, hooks.faults);
     let (read_index, pending_reads) = ReadIndexQueue::new();
     let confirmer = read::confirmer(&context, pending_writes);
     let (leases, lease_requests) = LeaseQueue::new();

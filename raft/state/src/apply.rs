@@ -20,6 +20,8 @@ use crate::scalars::Scalars;
 use crate::snapshot::Snapshot;
 use crate::state_delta::StateDelta;
 use crate::state_hash::digest_scalars;
+use crate::store::memory_budget::{OVERHEAD_BYTES, entry_bytes};
+use crate::version_index::{IndexedVersion, is_indexed};
 use crate::version_record::{RevisionKey, VersionRecord};
 use crate::{Epoch, Revision};
 
@@ -46,6 +48,8 @@ pub struct State {
     window: RetryWindow,
     history: Recorder,
     siblings: Siblings,
+    /// The sum of [`entry_bytes`] over the live entries.
+    entry_bytes: u64,
     /// Empty between log entries.
     unwritten: charges::Unwritten,
     keyring: Arc<dyn Keyring>,
@@ -62,6 +66,7 @@ impl State {
             window: RetryWindow::default(),
             history: Recorder::default(),
             siblings: Siblings::default(),
+            entry_bytes: 0,
             unwritten: charges::Unwritten::default(),
             keyring,
         }
@@ -73,21 +78,29 @@ impl State {
     /// When the value cannot be decrypted.
     pub fn load_record(&mut self, at: RevisionKey, record: &VersionRecord) -> Result<(), Refusal> {
         if record.payload.is_none() {
-            self.load_deletion(&record.key);
+            self.load_deletion(&record.key, IndexedVersion { at, create_revision: record.create_revision });
             return Ok(());
         }
         let entry = Entry::from_record(at, record, &*self.keyring).ok_or(Refusal::NotDecryptable)?;
-        self.live.put(self.siblings.share(entry));
+        let entry = self.siblings.share(entry);
+        self.load_entries([entry]);
         Ok(())
     }
 
     /// As [`State::load_record`], with the entries of versions that are no deletions.
     pub fn load_entries(&mut self, entries: impl IntoIterator<Item = Arc<Entry>>) {
-        self.live.put_all(entries);
+        let index = self.live.version_index.clone();
+        self.live.put_all(entries.into_iter().inspect(|entry| {
+            if is_indexed(entry.version, entry.value_len()) {
+                let version = IndexedVersion { at: entry.revision_key(), create_revision: entry.create_revision };
+                index.insert(&entry.key, version);
+            }
+        }));
     }
 
     /// As [`State::load_record`], with the key of a deletion.
-    pub fn load_deletion(&mut self, key: &[u8]) {
+    pub fn load_deletion(&mut self, key: &[u8], deletion: IndexedVersion) {
+        self.live.version_index.insert(key, deletion);
         self.live.remove(key);
     }
 
@@ -119,6 +132,8 @@ impl State {
     pub fn finish_load(&mut self, scalars: Scalars) -> bool {
         let sound = self.live.scalars.hash == scalars.hash;
         self.live.scalars = scalars;
+        while self.live.version_index.prune_some(scalars.compacted) {}
+        self.entry_bytes = self.live.range(b"", None).map(|entry| entry_bytes(entry)).sum();
         if planted!(RevisionResetAfterRestore) {
             self.live.scalars.revision = self.live.range(b"", None).map(|entry| entry.mod_revision).max().unwrap_or(1);
         }
@@ -148,6 +163,11 @@ impl State {
     pub fn state_hash(&self) -> u128 {
         let scalars = digest_scalars(&self.live.scalars);
         scalars.wrapping_add(self.window.sum()).wrapping_add(self.live.expected_scrub_hash())
+    }
+
+    /// What the live entries and leases count towards the [memory budget](crate::store::memory_budget).
+    pub fn size_bytes(&self) -> u64 {
+        self.entry_bytes + self.live.leases().len() as u64 * OVERHEAD_BYTES
     }
 
     /// The keys for encrypted values.
@@ -186,6 +206,15 @@ impl State {
             applied.outcomes.push(outcome);
         }
         self.write_charges(&mut applied);
+        for (at, record) in &applied.delta.records {
+            self.live.version_index.record(*at, record);
+        }
+        self.live.version_index.prune_some(self.live.scalars.compacted);
+        for event in &applied.events {
+            let added = if event.deleted { 0 } else { entry_bytes(&event.entry) };
+            let removed = event.previous.as_deref().map_or(0, entry_bytes);
+            self.entry_bytes = (self.entry_bytes + added).saturating_sub(removed);
+        }
         applied.delta.scalars = self.live.scalars;
         self.history.finish(self.live.scalars.revision, &mut applied.delta.history);
         applied

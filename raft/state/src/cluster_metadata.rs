@@ -4,6 +4,7 @@
 //! The current membership belongs to the Raft log. This part takes no revision and has no keys.
 
 pub mod revocation;
+pub mod setting;
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};

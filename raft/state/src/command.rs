@@ -2,6 +2,8 @@
 //!
 //! bincode writes them by the order of fields and variants: new ones go to the end.
 
+pub mod feature;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! History: past events from stored versions, for watches that are behind the watch cache.
+//! History: past events from stored versions, for watches and reads that are behind the watch cache.
 
 use std::sync::Arc;
 
@@ -28,6 +28,28 @@ pub trait History: Send + Sync + 'static {
     /// Reads about `max` changes with revisions above `after`, fewer of large values, in ascending order. A revision is never
     /// split.
     fn after(&self, after: Revision, max: usize) -> BoxFuture<'_, Vec<StoredChange>>;
+
+    /// The result of [`walk_back`] over the stored versions.
+    fn versions_at(&self, later: Vec<RevisionKey>, revision: Revision) -> BoxFuture<'_, Option<Vec<StoredVersion>>>;
+}
+
+/// A version with its storage key.
+pub type StoredVersion = (RevisionKey, VersionRecord);
+
+/// Follows each of the `later` versions back to the version that its key had at `revision`. The keys must have existed then.
+/// `None` when a version is missing, because `revision` is compacted.
+pub fn walk_back(
+    later: &[RevisionKey],
+    revision: Revision,
+    mut get: impl FnMut(RevisionKey) -> Option<VersionRecord>,
+) -> Option<Vec<StoredVersion>> {
+    let walk = |mut at: RevisionKey| {
+        while at.revision > revision {
+            at = get(at)?.previous?;
+        }
+        Some((at, get(at)?))
+    };
+    later.iter().copied().map(walk).collect()
 }
 
 impl StoredChange {

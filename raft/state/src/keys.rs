@@ -30,6 +30,9 @@ pub enum RangeEnd {
 }
 
 impl KeyRange {
+    /// All keys.
+    pub const ALL: Self = Self { start: Bytes::new(), end: RangeEnd::Last };
+
     /// A single key.
     pub fn one(key: Bytes) -> Self {
         Self { start: key, end: RangeEnd::Same }

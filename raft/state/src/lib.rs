@@ -32,6 +32,7 @@ pub mod state_delta;
 pub mod state_hash;
 pub mod store;
 pub mod txn;
+mod version_index;
 pub mod version_record;
 pub mod watch_cache;
 
@@ -39,7 +40,9 @@ pub use apply::premise::{Policies, Premise, is_policy};
 pub use apply::{ApplyResult, State};
 pub use charge::Charge;
 pub use cluster_metadata::revocation::{Revocation, RevocationKind};
+pub use cluster_metadata::setting::ClusterSetting;
 pub use cluster_metadata::{ClusterMetadata, ClusterMetadataChange, JoinToken};
+pub use command::feature::{FEATURE_LEVEL, Feature};
 pub use command::{
     Action, Attribution, Author, Command, CommandId, Expect, HistoryCommand, ObjectCommand, SequencedCommand,
 };
@@ -56,6 +59,7 @@ pub use scalars::Scalars;
 pub use snapshot::{HashScrub, Snapshot};
 pub use state_delta::StateDelta;
 pub use txn::Txn;
+pub use version_index::IndexedVersion;
 pub use version_record::{RevisionKey, VersionRecord};
 pub use watch_cache::WatchCache;
 

@@ -15,6 +15,7 @@ use crate::keys::{KeyRange, RangeEnd};
 use crate::lease::Lease;
 use crate::resource_entries::ResourceEntries;
 use crate::scalars::Scalars;
+use crate::version_index::VersionIndex;
 use crate::{Epoch, Policies, Premise, Revision, is_policy};
 
 /// The state at one revision. O(1) to take and to clone; readers need no lock.
@@ -32,6 +33,7 @@ pub struct Snapshot {
     policies: Policies,
     /// The quota that an update has last lost to, and how many have lost in a row.
     pub(crate) lost_updates: Option<(Arc<Entry>, u32)>,
+    pub(crate) version_index: VersionIndex,
 }
 
 /// The progress of [`Snapshot::scrub`].

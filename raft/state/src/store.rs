@@ -1,5 +1,7 @@
 //! The Store trait: the replicated store as the layers above see it, without anything of Raft.
 
+pub mod memory_budget;
+
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::object_history::HistoryTable;
-use crate::{Command, Epoch, Event, Outcome, Revision, Snapshot};
+use crate::store::memory_budget::MemoryUsage;
+use crate::{Command, Epoch, Event, KeyRange, Outcome, Revision, Snapshot};
 
 /// A boxed future: it keeps the store usable as a trait object.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -24,6 +27,12 @@ pub trait Store: Send + Sync + 'static {
 
     /// Returns a snapshot that is as fresh as `level` requires.
     fn read(&self, level: ReadLevel, deadline: Instant) -> BoxFuture<'_, Result<Snapshot, ReadError>>;
+
+    /// Reads a part of the state at an exact revision. Unlike [`ReadLevel::Exact`], it need not load the old values of other keys.
+    fn read_past(&self, read: PastRead, deadline: Instant) -> BoxFuture<'_, Result<PastState, ReadError>> {
+        let whole = self.read(ReadLevel::Exact(read.revision), deadline);
+        Box::pin(async move { Ok(PastState { snapshot: whole.await?, count: None }) })
+    }
 
     /// This member's latest applied state, without waiting: for reads that may be stale (`resourceVersion=0`), and for
     /// callers that know it to be fresh.
@@ -53,6 +62,11 @@ pub trait Store: Send + Sync + 'static {
     /// The state of this member and its cluster. Changes can be awaited, but for those of the applied index and the revision alone.
     fn status(&self) -> watch::Receiver<StoreStatus>;
 
+    /// The size of the store and its memory budget; `None` when it has no budget.
+    fn memory_usage(&self) -> Option<MemoryUsage> {
+        None
+    }
+
     /// This member's history of objects; `None` when it has no table, or has stopped.
     fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
         None
@@ -81,6 +95,33 @@ pub enum ReadLevel {
     AtLeast(Revision),
     /// Exactly the state at this revision, rebuilt from history when it is not the latest.
     Exact(Revision),
+}
+
+/// A read of the first keys of a range, at an exact revision.
+#[derive(Clone, Debug)]
+pub struct PastRead {
+    /// The revision.
+    pub revision: Revision,
+    /// The range.
+    pub keys: KeyRange,
+    /// The number of keys that the caller looks at.
+    pub limit: usize,
+}
+
+impl PastRead {
+    /// A read of a whole range.
+    pub fn of(keys: KeyRange, revision: Revision) -> Self {
+        Self { revision, keys, limit: usize::MAX }
+    }
+}
+
+/// The result of a [`PastRead`].
+#[derive(Clone, Debug)]
+pub struct PastState {
+    /// Has the requested keys as they were. Keys outside the range or beyond the limit may be of a later revision.
+    pub snapshot: Snapshot,
+    /// The number of keys that the range had. `None` when the whole range is as it was, so that the caller can count.
+    pub count: Option<usize>,
 }
 
 /// A watch: a position in the events of a prefix, without a buffer of its own.
@@ -132,7 +173,7 @@ pub struct StoreStatus {
     pub refusal: Option<WriteRefusal>,
 }
 
-/// A refusal of all writes.
+/// A refusal of writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteRefusal {
     /// The reason, for programs.
@@ -150,7 +191,7 @@ impl std::fmt::Display for WriteRefusal {
 /// The reason of a [`WriteRefusal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefusalReason {
-    /// Disks are nearly full. Writes are accepted again as soon as there is room.
+    /// Disks are nearly full, or the store is at its memory budget. Writes are accepted again as soon as there is room.
     NoSpace,
     /// The members have diverged, and no majority agrees.
     Diverged,

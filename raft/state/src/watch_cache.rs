@@ -12,8 +12,8 @@ use tokio::sync::watch;
 
 use crate::history::{History, StoredChange};
 use crate::snapshot::partition;
-use crate::store::{BoxFuture, Cursor, EventBatch, ReadError, WatchError};
-use crate::{Event, Keyring, Revision, Snapshot};
+use crate::store::{BoxFuture, Cursor, EventBatch, PastRead, PastState, ReadError, WatchError};
+use crate::{Entry, Event, KeyRange, Keyring, Revision, RevisionKey, Snapshot};
 
 /// The highest number of events in the ring, over all resources. A watcher that is further behind reads the disk.
 const RING_EVENTS_MAX: usize = 16_384;
@@ -25,6 +25,8 @@ const RING_EVENTS_MIN: usize = 256;
 const HISTORY_PAGE: usize = 512;
 /// A batch reads no further page once it has this many bytes from disk, which are its watcher's own copy.
 const HISTORY_BYTES_MAX: usize = 1 << 20;
+/// The number of old values that a read loads at a time. They are in memory twice until they are decoded.
+const VERSIONS_PAGE: usize = 32;
 
 /// The events above `floor` in ascending order, without gaps. Some events at the floor may be left.
 #[derive(Default)]
@@ -170,40 +172,67 @@ impl WatchCache {
         self.revision.subscribe()
     }
 
-    /// The state at exactly this revision: the latest snapshot with later events undone.
+    /// The whole state at exactly this revision.
+    ///
+    /// # Errors
+    /// As [`WatchCache::read_past`].
+    pub async fn at(&self, revision: Revision) -> Result<Snapshot, ReadError> {
+        Ok(self.read_past(&PastRead::of(KeyRange::ALL, revision)).await?.snapshot)
+    }
+
+    /// The latest snapshot with the requested keys set back to a revision.
     ///
     /// # Errors
     /// When the revision is compacted, or not reached yet: the caller waits until it is.
-    pub async fn at(&self, revision: Revision) -> Result<Snapshot, ReadError> {
+    pub async fn read_past(&self, read: &PastRead) -> Result<PastState, ReadError> {
         let mut snapshot = self.snapshot();
-        let floor = snapshot.compacted();
-        if revision < floor {
-            return Err(ReadError::Compacted { requested: revision, floor });
+        let requested = read.revision;
+        if requested < snapshot.compacted() {
+            return Err(ReadError::Compacted { requested, floor: snapshot.compacted() });
         }
-        if revision > snapshot.revision() {
+        if requested > snapshot.revision() {
             return Err(ReadError::DeadlineExceeded { current: snapshot.revision() });
         }
-        let current = snapshot.revision();
-        let mut events = Vec::new();
-        let mut position = revision;
-        while position < current {
-            let page =
-                self.events_after(position, usize::MAX, OldestEvent::AboveFloor).await.map_err(
-                    |error| match error {
-                        WatchError::Compacted { floor, .. } => ReadError::Compacted { requested: revision, floor },
-                        WatchError::Stopping(reason) => ReadError::Stopping(reason),
-                    },
-                )?;
-            let Some(last) = page.last() else { break };
-            position = last.revision;
-            events.extend(page);
+        let mut count = None;
+        if let Some(events) = self.events_to_undo(read, snapshot.revision()) {
+            let kept = usize::from(planted!(ExactReadOffByOne));
+            events.iter().skip(kept).rev().for_each(|event| snapshot.undo(event));
+        } else {
+            count = Some(self.load_old_versions(read, &mut snapshot).await.map_err(|error| match error {
+                WatchError::Compacted { floor, .. } => ReadError::Compacted { requested, floor },
+                WatchError::Stopping(reason) => ReadError::Stopping(reason),
+            })?);
         }
-        let kept = usize::from(planted!(ExactReadOffByOne));
-        for event in events.iter().skip(kept).rev().filter(|event| event.revision <= current) {
-            snapshot.undo(event);
+        snapshot.scalars.revision = requested;
+        Ok(PastState { snapshot, count })
+    }
+
+    /// The events of a read's keys up to `latest`; `None` when the ring does not reach back to its revision.
+    fn events_to_undo(&self, read: &PastRead, latest: Revision) -> Option<Vec<Event>> {
+        let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
+        if read.revision < ring.floor {
+            return None;
         }
-        snapshot.scalars.revision = revision;
-        Ok(snapshot)
+        let events = ring.events.range(ring.index_after(read.revision)..).take_while(|event| event.revision <= latest);
+        Some(events.filter(|event| read.keys.contains(&event.entry.key)).cloned().collect())
+    }
+
+    /// Sets a read's keys back to their stored versions, and returns the number of keys that its range had.
+    async fn load_old_versions(&self, read: &PastRead, snapshot: &mut Snapshot) -> Result<usize, WatchError> {
+        let revision = read.revision;
+        let Some(changed) = ChangedKeys::find(read, snapshot) else { return Err(self.compacted(revision).await) };
+        changed.created.iter().for_each(|key| snapshot.remove(key));
+        for later in changed.later_versions.chunks(VERSIONS_PAGE) {
+            let Some(versions) = self.history.versions_at(later.to_vec(), revision).await else {
+                return Err(self.compacted(revision).await);
+            };
+            for (at, record) in versions {
+                let failed =
+                    || WatchError::Stopping(format!("the value of revision {} cannot be decrypted", at.revision));
+                snapshot.put(Arc::new(Entry::from_record(at, &record, &*self.keyring).ok_or_else(failed)?));
+            }
+        }
+        Ok(changed.count)
     }
 
     /// Events above `after`, from the ring or one page of history. Empty only when there are none.
@@ -291,6 +320,48 @@ impl WatchCache {
         let waker = wakers.entry(resource).or_insert_with(|| watch::Sender::new(0)).subscribe();
         let prefix = Bytes::copy_from_slice(prefix);
         Ok(Box::new(WatchCacheCursor { feed: self.clone(), prefix, position: after, oldest, waker }))
+    }
+}
+
+/// The keys of a read that have changed since its revision, up to its limit.
+#[derive(Default)]
+struct ChangedKeys {
+    /// Live keys that did not exist then.
+    created: Vec<Arc<[u8]>>,
+    /// A later version of each key that was updated or deleted.
+    later_versions: Vec<RevisionKey>,
+    /// The number of keys that the range had, changed or not, and regardless of the limit.
+    count: usize,
+}
+
+impl ChangedKeys {
+    /// Merges the live keys with the version index, without reading the disk. `None` when the revision is compacted.
+    fn find(read: &PastRead, latest: &Snapshot) -> Option<Self> {
+        let indexed = latest.version_index.first_after(&read.keys, read.revision, latest.revision())?;
+        let mut indexed = indexed.into_iter().peekable();
+        let mut live = latest.between(&read.keys).peekable();
+        let mut changed = Self::default();
+        loop {
+            let is_wanted = changed.count < read.limit;
+            let next_indexed = indexed.next_if(|(key, _)| live.peek().is_none_or(|entry| *key <= entry.key));
+            let at = if let Some((key, at)) = next_indexed {
+                live.next_if(|entry| entry.key == key);
+                at
+            } else {
+                let Some(entry) = live.next() else { return Some(changed) };
+                if entry.create_revision > read.revision {
+                    if is_wanted {
+                        changed.created.push(entry.key.clone());
+                    }
+                    continue;
+                }
+                entry.revision_key()
+            };
+            changed.count += 1;
+            if is_wanted && at.revision > read.revision {
+                changed.later_versions.push(at);
+            }
+        }
     }
 }
 

@@ -16,6 +16,7 @@ mod kubeconfig_client;
 mod machine_duties;
 mod manager_metrics;
 mod manager_runtime;
+mod manager_timers;
 mod network;
 mod nodes;
 mod readiness;
@@ -42,9 +43,8 @@ use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use trireme_api_port::catch_up::CatchUpGate;
 use trireme_api_port::client_authentication::{ApiTls, ClientAuthorities, ServerTls};
-use trireme_api_port::routes::Routes;
 use trireme_api_port::{https_server, middleware};
-use trireme_endpoints::monitoring::MasterStatus;
+use trireme_endpoints::monitoring::{MasterStatus, report_memory_limit};
 use trireme_etcd_port::EtcdPort;
 use trireme_join::check_members;
 use trireme_outbound::NetworkDialer;
@@ -71,6 +71,7 @@ use self::access::Access;
 use self::etcd_member::EtcdMember;
 use self::exit::ExitReason;
 use self::identity::MemberIdentity;
+use self::identity::member_list::MemberList;
 use self::tasks::Tasks;
 
 /// How long a master that leaves the cluster waits for the others to know it. They remove it without that, too.
@@ -137,7 +138,12 @@ pub struct Options {
 
 /// Runs `trireme server`.
 pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
-    Box::pin(async move { start(prepare(args).await?, shutdown::on_signal()?).await })
+    Box::pin(async move {
+        let directory = args.member_list_dir.clone().unwrap_or_else(|| args.tls_dir.clone());
+        let mut options = prepare(args).await?;
+        let member_list = MemberList::open(&directory, &mut options.node)?;
+        serve(options, Some(member_list), shutdown::on_signal()?).await
+    })
 }
 
 /// Checks the flags, reads the files that they name, and binds the ports.
@@ -212,6 +218,7 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
                 snapshot_log_bytes: args.snapshot_log_bytes,
                 keep_log_bytes: args.keep_log_bytes,
                 reserve_bytes: args.disk_reserve,
+                memory_budget_bytes: args.memory_budget,
                 ..Limits::default()
             },
             scrub: Scrub { every: Duration::from_secs(args.scrub_every), bytes_per_second: args.scrub_rate },
@@ -257,7 +264,15 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
 
 /// Runs a master until `stop` turns true or the cluster removes it. Then it hands leadership over, and answers the requests that it
 /// has.
-pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'static, Result<()>> {
+pub fn start(options: Options, stop: watch::Receiver<bool>) -> BoxFuture<'static, Result<()>> {
+    serve(options, None, stop)
+}
+
+fn serve(
+    options: Options,
+    member_list: Option<MemberList>,
+    mut stop: watch::Receiver<bool>,
+) -> BoxFuture<'static, Result<()>> {
     Box::pin(async move {
         let Options {
             node,
@@ -341,6 +356,10 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
         let kubernetes = api.manager.as_ref().map(|manager| manager.api.clone());
         tokio::spawn(readiness::notify_systemd(node.clone(), kubernetes.clone()));
         let mut tasks = Tasks::default();
+        tasks.spawn_background(report_memory_limit(node.metrics().clone()));
+        if let Some(list) = member_list {
+            tasks.spawn_background(list.keep(node.cluster_id().to_owned(), node.status()));
+        }
         duties.start(&mut tasks, &node, &data_dir, kubernetes.as_ref());
         if let Some((plan, target)) = backups {
             let scheduler =
@@ -350,8 +369,8 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
         tracing::info!(address = %api_listener.local_addr()?, "serving the API");
 
         let routes = match tracing.clone() {
-            Some(tracing) => middleware::trace(api.router, tracing).into(),
-            None => Routes { router: api.router, api: kubernetes.clone() },
+            Some(tracing) => middleware::trace(api.router, tracing),
+            None => api.router,
         };
         let (revocations, gate) = (node.revocations().clone(), CatchUpGate::of(node.status()));
         if let Some((listener, pair)) = second_api_port {

@@ -29,6 +29,7 @@ use crate::admission::Admission;
 use crate::features::Features;
 use crate::manager_metrics::LocalManager;
 use crate::manager_runtime::TokioRuntime;
+use crate::manager_timers::TimerTransfer;
 use crate::nodes::monitor::Monitor;
 use crate::token_keys::DerivedTokenKeys;
 
@@ -117,24 +118,24 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         source,
         credentials: Arc::new(for_joiners),
     })?;
-    let (tunnels, opened_tunnels) = AgentTunnels::new();
+    let (tunnels, opened_tunnels) = AgentTunnels::new(store.status());
     let front_proxy_ca = inherited.front_proxy_ca.as_ref();
     let dialer = NetworkDialer::new(credentials.identity(), &keyring, front_proxy_ca, Arc::new(tunnels.clone()))?;
     let api = match mode {
         Mode::Kubernetes => {
             let members = node.clone();
-            let all_know = Box::new(move |feature| members.levels().have_reached(feature));
+            let all_know = Box::new(move |feature| members.levels().allow(feature));
             let tokens = DerivedTokenKeys::from_keyring(&keyring, inherited.token_key.as_ref(), all_know)?;
             let tokens = Arc::new(tokens.with_external(external_token_keys).with_kubernetes_ids(kubernetes_key_ids));
             let access = AccessOptions { stores_defaults: true, ..access };
             let reached = |feature| {
                 let members = node.clone();
-                Arc::new(move || members.levels().have_reached(feature))
+                Arc::new(move || members.levels().allow(feature))
             };
             let config = api_rest::Config::new(keyring, tokens, ca_pem.clone());
             let active = ca.clone();
             Some(Api::new(
-                store.clone(),
+                api_rest::quorum::fail_fast(store.clone()),
                 api_rest::Config {
                     ca_pem: Arc::new(move || active.borrow().ca_pem.clone()),
                     issuer,
@@ -192,8 +193,9 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let router = upgrade::with_inbox(router.merge(ca_rotation::router(ca.clone(), tls_dir)));
     let router =
         router.merge(tunnels.router()).merge(trireme_grpc::objects_router(api.clone())).merge(api.clone().router());
-    let router = middleware::refuse_cross_site(router);
-    let (runtime, boot_id) = (Arc::new(TokioRuntime { ca, run_queues: raft_node::RunQueues::open() }), node.boot_id());
+    let (timers, timers_route) = TimerTransfer::new(store.clone(), status.clone());
+    let router = router.merge(timers_route);
+    let (runtime, boot_id) = (Arc::new(TokioRuntime { ca, timers }), node.boot_id());
     let manager =
         Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, controllers, nodes, scheduler, metrics });
     Ok(ApiPort { router, status, dialer, backup_source, backup_status, node_monitor, manager })

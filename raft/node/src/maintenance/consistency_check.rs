@@ -1,18 +1,23 @@
 //! Consistency check: the leader compares the hash of every member's state at the same log index, several times a
-//! second, and once a second while it rests and applies nothing.
+//! second, and once a second while it applies nothing.
 //!
 //! A member that differs from a majority fences itself. When no hash can have a majority, nobody knows the right state,
 //! and writes are refused. The same requests carry other news: which disks are full, whether writes are refused,
-//! feature levels, and how much of the log each member has stored.
+//! feature levels, memory, and how much of the log each member has stored.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use api_proto::peer as pb;
+use futures::StreamExt;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver;
-use raft_state::store::{RefusalReason, StoreStatus, WriteRefusal};
+use raft_state::store::{RefusalReason, Store, StoreStatus, WriteRefusal};
+use raft_state::{ClusterSetting, Command};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -21,22 +26,30 @@ use crate::feature_level::FeatureLevels;
 use crate::fence::Fence;
 use crate::maintenance::disk_space::{DiskSpace, FreeSpace};
 use crate::maintenance::write_refusal::CurrentRefusal;
+use crate::metrics::Metrics;
 use crate::peer::connections::{Lane, Peers};
 use crate::peer::convert;
 use crate::peer::stored_logs::stored_entries;
 use crate::raft::Raft;
 use crate::state::applied::AppliedState;
 use crate::state::hash_history::HashHistory;
+use crate::state::pending_proposals::PendingProposals;
 
 /// Interval between checks: divergence must be found within a second.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// How much longer the interval is at rest.
 const REST_DELAY: Duration = Duration::from_millis(600);
-/// How long a member may take to answer. It waits for half of that until it has applied the index.
-const TIMEOUT: Duration = Duration::from_millis(300);
+/// How long a member may take to answer, over a new connection to a distant one. No check waits for an earlier one.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a member waits until it has applied the index. Leaders of earlier releases give up after twice as long.
+const APPLY_WAIT: Duration = Duration::from_millis(150);
+/// The hashes of so many indexes are kept: those of all checks within [`TIMEOUT`].
+const INDEXES_MAX: usize = 16;
 
 /// Answers the consistency checks of the leader, and acts on what it says.
 pub(crate) struct HashResponder {
+    pub(crate) pending: Arc<PendingProposals>,
+    pub(crate) metrics: Arc<Metrics>,
     pub(crate) hash_history: Arc<HashHistory>,
     pub(crate) disk_space: Arc<DiskSpace>,
     pub(crate) write_refusal: Arc<CurrentRefusal>,
@@ -53,18 +66,23 @@ impl HashResponder {
         header: Option<pb::Header>,
     ) -> pb::CompareResponse {
         self.write_refusal.set(request.refusing.as_ref().map(convert::refusal_from_pb));
-        self.levels.set_cluster(request.level);
-        self.levels.lower_to(request.lowest_reported_level);
+        self.levels.follow(request.level, request.lowest_reported_level);
+        self.pending.confirm_level(self.levels.announced_limit());
         let mut applied = self.applied.clone();
         let reached = applied.wait_for(|applied| applied.index >= request.index);
         // A member that lags further is compared in a later check.
-        let _ = timeout(TIMEOUT / 2, reached).await;
+        let _ = timeout(APPLY_WAIT, reached).await;
         let hash = self.hash_history.at(request.index);
         if let (Some(hash), Ok(majority)) = (hash, <[u8; 16]>::try_from(&request.whole_majority[..])) {
             self.check_hash(request.index, hash, u128::from_be_bytes(majority));
         }
+        pb::CompareResponse { header, ..self.report(hash) }
+    }
+
+    fn report(&self, hash: Option<u128>) -> pb::CompareResponse {
         pb::CompareResponse {
-            header,
+            header: None,
+            memory_bytes: self.metrics.memory_limit_bytes.load(Ordering::Relaxed),
             whole: hash.map(|hash| hash.to_be_bytes().to_vec().into()).unwrap_or_default(),
             is_low: self.disk_space.free() != FreeSpace::Enough,
             level: self.levels.own(),
@@ -111,19 +129,24 @@ fn compare(hashes: &BTreeMap<u64, u128>, voters: &BTreeSet<u64>) -> HashComparis
     }
 }
 
-/// What a member reports in a check.
-#[derive(Clone, Copy, Debug)]
-struct MemberReport {
-    /// `None` when it has not applied the index yet.
-    hash: Option<u128>,
-    is_disk_low: bool,
-    level: u32,
+/// What a leader has learned from its checks.
+#[derive(Default)]
+struct Reports {
+    /// The latest answer of each member, also of the leader itself.
+    latest: BTreeMap<u64, pb::CompareResponse>,
+    /// By log index, then by member.
+    hashes: BTreeMap<u64, BTreeMap<u64, u128>>,
+    /// The latest index at which no hash had a majority, and when that was found.
+    diverged: Option<(u64, Instant)>,
+    /// The lowest of those indexes that a member had not applied when it answered.
+    missed: Option<u64>,
 }
 
 /// Checks the members while this one leads.
 pub(crate) struct ConsistencyChecker {
     pub(crate) raft: Raft,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) store: Weak<dyn Store>,
     pub(crate) status: watch::Receiver<StoreStatus>,
     /// That of this member itself.
     pub(crate) responder: Arc<HashResponder>,
@@ -132,104 +155,178 @@ pub(crate) struct ConsistencyChecker {
 impl ConsistencyChecker {
     /// Runs for as long as the member does.
     pub(crate) async fn run(self) {
-        let mut ticks = tokio::time::interval(CHECK_EVERY);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut refusal = None;
-        let mut levels = BTreeMap::new();
-        // The index of the last check, if the next one has nothing new to tell.
-        let mut settled_at = None;
-        loop {
-            ticks.tick().await;
-            if let Some(index) = settled_at.take() {
-                self.rest(index).await;
-                ticks.reset();
+        let mut status = self.status.clone();
+        while let Ok(term) = status.wait_for(|status| status.leads).await.map(|status| status.term) {
+            tokio::select! {
+                biased;
+                _ = status.wait_for(|status| !status.leads || status.term != term) => {}
+                () = self.lead() => {}
             }
-            let (id, leads) = {
-                let status = self.status.borrow();
-                (status.id, status.leads)
-            };
-            if !leads {
-                refusal = None;
-                levels.clear();
-                // Members that have just started know no level, and their writes name no author, until the first checks.
-                if self.status.clone().wait_for(|status| status.leads).await.is_ok() {
-                    ticks.reset_immediately();
-                }
-                continue;
-            }
-            self.peers.stored_logs.update(stored_entries(&self.raft.metrics().borrow_watched()));
-            let Some((index, own_hash)) = self.responder.hash_history.latest() else { continue };
-            let mut reports = self.send(index, refusal.as_ref(), None).await;
-            let known = || (self.responder.levels.cluster(), self.responder.levels.lowest_reported());
-            let before = known();
-            self.update_level(id, &reports, &mut levels);
-            if known() != before {
-                // Followers encode their own writes: they must know of a lower level before an older build starts.
-                ticks.reset_immediately();
-            }
-            let is_disk_low = self.responder.disk_space.free() != FreeSpace::Enough;
-            let own = MemberReport { hash: Some(own_hash), is_disk_low, level: self.responder.levels.own() };
-            reports.insert(id, own);
-            let was_refusing = refusal.is_some();
-            refusal = self.handle_reports(id, index, &reports).await;
-            if refusal.is_some() && !was_refusing {
-                // The others take writes, out of the reserve, until the next check tells them.
-                ticks.reset_immediately();
-            }
-            settled_at = (known() == before && refusal.is_none() && !was_refusing).then_some(index);
-            self.responder.write_refusal.set(refusal.clone());
         }
     }
 
-    /// Waits a little longer while nothing is applied after an index.
-    async fn rest(&self, index: u64) {
-        let mut applied = self.responder.applied.clone();
-        let _ = timeout(REST_DELAY, applied.wait_for(|applied| applied.index != index)).await;
+    /// Sends checks, and acts on each answer as it arrives, so that a silent or distant member delays nothing.
+    async fn lead(&self) {
+        let id = self.peers.headers.id;
+        let mut reports = Reports::default();
+        let mut answers = FuturesUnordered::new();
+        let mut storing = FuturesUnordered::new();
+        loop {
+            self.peers.stored_logs.update(stored_entries(&self.raft.metrics().borrow_watched()));
+            let latest = self.responder.hash_history.latest();
+            let index = latest.map_or(0, |(index, _)| index);
+            self.record(&mut reports, id, index, Some(self.responder.report(latest.map(|(_, hash)| hash))));
+            let request = self.request(&reports, index);
+            answers.extend(self.send(&request));
+            // A member with a slow disk never has the latest index of a busy leader, so it is asked again.
+            if let Some(missed) = reports.missed.take().filter(|missed| *missed != index) {
+                answers.extend(self.send(&self.request(&reports, missed)));
+            }
+            let mut pause = pin!(self.pause(index));
+            loop {
+                let settings = self.update_settings(&reports);
+                if storing.is_empty() && !settings.is_empty() {
+                    storing.push(self.store_settings(settings));
+                }
+                let news = self.request(&reports, index);
+                // Followers encode and admit their own writes, so they are told of a change at once.
+                if news.level != request.level || news.refusing.is_some() != request.refusing.is_some() {
+                    break;
+                }
+                tokio::select! {
+                    biased;
+                    () = &mut pause => break,
+                    Some(()) = storing.next() => {}
+                    Some((member, index, answer)) = answers.next() => self.record(&mut reports, member, index, answer),
+                }
+            }
+        }
     }
 
-    /// Sets the feature level of the cluster, by what each other member reported last.
-    fn update_level(&self, id: u64, reports: &BTreeMap<u64, MemberReport>, last: &mut BTreeMap<u64, u32>) {
-        last.extend(reports.iter().map(|(id, report)| (*id, report.level)));
-        let others = self
-            .status
-            .borrow()
-            .members
-            .iter()
-            .map(|member| member.id)
-            .filter(|other| *other != id)
-            .collect::<Vec<_>>();
-        let others = others.into_iter().map(|other| (other, last.get(&other).copied())).collect();
-        self.responder.levels.set_lowest(&others);
+    /// Waits for the next check: longer while writes are accepted and nothing is applied after `index`.
+    async fn pause(&self, index: u64) {
+        tokio::time::sleep(CHECK_EVERY).await;
+        if self.responder.write_refusal.current().is_none() {
+            let mut applied = self.responder.applied.clone();
+            let _ = timeout(REST_DELAY, applied.wait_for(|applied| applied.index != index)).await;
+        }
     }
 
-    /// Acts on the reports. Returns why writes must be refused, if they must.
-    async fn handle_reports(&self, id: u64, index: u64, reports: &BTreeMap<u64, MemberReport>) -> Option<WriteRefusal> {
-        let voters: BTreeSet<u64> = self.raft.metrics().borrow_watched().membership_config.voter_ids().collect();
-        let hashes = reports.iter().filter_map(|(id, report)| Some((*id, report.hash?))).collect();
-        match compare(&hashes, &voters) {
+    fn voters(&self) -> BTreeSet<u64> {
+        self.raft.metrics().borrow_watched().membership_config.voter_ids().collect()
+    }
+
+    /// Derives the feature level and the smallest voter's memory. Returns the commands that store what has changed. Any report
+    /// lowers a setting, and only the reports of all raise it.
+    fn update_settings(&self, reports: &Reports) -> Vec<Command> {
+        let HashResponder { levels, pending, applied, .. } = &*self.responder;
+        let stored = *applied.borrow();
+        let members: Vec<u64> = self.status.borrow().members.iter().map(|member| member.id).collect();
+        let voters = self.voters();
+        let of_voters = || voters.iter().filter_map(|voter| reports.latest.get(voter));
+        if !self.status.borrow().ready || of_voters().count() <= voters.len() / 2 {
+            return Vec::new();
+        }
+        let is_of_all = members.iter().chain(&voters).all(|member| reports.latest.contains_key(member));
+        let lowest = self.lowest_level(reports);
+        levels.record(lowest, is_of_all);
+        pending.confirm_level(levels.announced_limit());
+        let level = if is_of_all { Some(lowest) } else { levels.known() };
+        let of_silent = if of_voters().count() < voters.len() { stored.voter_memory_bytes } else { None };
+        let memory = of_voters().map(|report| report.memory_bytes).filter(|bytes| *bytes > 0).chain(of_silent).min();
+        let mut commands = Vec::new();
+        if level != stored.feature_level {
+            commands.extend(level.map(|level| ClusterSetting::FeatureLevel.command(level.into())));
+        }
+        if memory != stored.voter_memory_bytes {
+            commands.extend(memory.map(|bytes| ClusterSetting::VoterMemory.command(bytes)));
+        }
+        commands
+    }
+
+    /// The lowest level that a current member has reported. The first builds report 0.
+    fn lowest_level(&self, reports: &Reports) -> u32 {
+        let status = self.status.borrow();
+        let reported = status.members.iter().filter_map(|member| reports.latest.get(&member.id));
+        reported.map(|report| report.level.max(1)).fold(self.responder.levels.own(), u32::min)
+    }
+
+    async fn store_settings(&self, commands: Vec<Command>) {
+        let deadline = (Instant::now() + TIMEOUT).into_std();
+        if let Some(store) = self.store.upgrade()
+            && store.propose(commands, deadline).await.is_ok()
+        {
+            return;
+        }
+        // The caller tries again as soon as this returns.
+        tokio::time::sleep(CHECK_EVERY).await;
+    }
+
+    /// Records a member's answer to the check at `index`, or that it gave none, and decides whether writes are refused.
+    fn record(&self, reports: &mut Reports, member: u64, index: u64, answer: Option<pb::CompareResponse>) {
+        let voters = self.voters();
+        if let Some(answer) = answer {
+            match <[u8; 16]>::try_from(&answer.whole[..]) {
+                Ok(hash) => {
+                    reports.hashes.entry(index).or_default().insert(member, u128::from_be_bytes(hash));
+                    self.compare_hashes(reports, index, &voters);
+                }
+                Err(_) if reports.hashes.contains_key(&index) => {
+                    reports.missed = Some(reports.missed.unwrap_or(index).min(index));
+                }
+                Err(_) => {}
+            }
+            reports.latest.insert(member, answer);
+        } else if let Some(earlier) = reports.latest.get_mut(&member) {
+            earlier.is_low = false;
+        }
+        let refusal = if let Some((index, _)) = reports.diverged.filter(|(_, found)| found.elapsed() < TIMEOUT) {
+            let message =
+                format!("the members' states differ at index {index}, and none has a majority: restore a backup");
+            Some(WriteRefusal { reason: RefusalReason::Diverged, message })
+        } else {
+            let low = voters.iter().filter(|voter| reports.latest.get(voter).is_some_and(|report| report.is_low));
+            let heard = reports.latest.keys().copied().collect();
+            self.act_on_full_disks(&voters, &heard, &low.copied().collect())
+        };
+        self.responder.write_refusal.set(refusal);
+    }
+
+    fn compare_hashes(&self, reports: &mut Reports, index: u64, voters: &BTreeSet<u64>) {
+        let hashes = &reports.hashes[&index];
+        match compare(hashes, voters) {
             HashComparison::Equal => {}
             HashComparison::Minority { majority, minority } => {
                 tracing::error!(index, ?minority, "the states of these members differ from that of a majority");
-                self.send(index, None, Some(majority)).await;
-                if minority.contains(&id) {
-                    self.responder.check_hash(index, reports[&id].hash.unwrap_or_default(), majority);
+                let whole_majority = majority.to_be_bytes().to_vec().into();
+                tokio::spawn(join_all(
+                    self.send(&pb::CompareRequest { whole_majority, ..self.request(reports, index) }),
+                ));
+                if let Some(own) = hashes.get(&self.peers.headers.id) {
+                    self.responder.check_hash(index, *own, majority);
                 }
+                reports.hashes.remove(&index);
             }
             HashComparison::NoMajority => {
                 tracing::error!(index, ?hashes, "no state has a majority");
-                let message =
-                    format!("the members' states differ at index {index}, and none has a majority: restore a backup");
-                return Some(WriteRefusal { reason: RefusalReason::Diverged, message });
+                reports.diverged = Some((index, Instant::now()));
+                reports.hashes.remove(&index);
             }
         }
-        let low = reports.iter().filter(|(id, report)| report.is_disk_low && voters.contains(id));
-        let low: BTreeSet<u64> = low.map(|(id, _)| *id).collect();
-        self.act_on_full_disks(id, &voters, &low)
+        if reports.hashes.len() > INDEXES_MAX {
+            reports.hashes.pop_first();
+        }
     }
 
     /// Refuses writes when too many disks are full. A leader with a full disk hands over while the voters with free
     /// space are a quorum.
-    fn act_on_full_disks(&self, id: u64, voters: &BTreeSet<u64>, low: &BTreeSet<u64>) -> Option<WriteRefusal> {
+    fn act_on_full_disks(
+        &self,
+        voters: &BTreeSet<u64>,
+        heard: &BTreeSet<u64>,
+        low: &BTreeSet<u64>,
+    ) -> Option<WriteRefusal> {
+        let id = self.peers.headers.id;
         let refuse = |which: &str| {
             let message = format!("the disk of {which} is nearly full; make room there, or delete and compact");
             Some(WriteRefusal { reason: RefusalReason::NoSpace, message })
@@ -242,7 +339,8 @@ impl ConsistencyChecker {
             return None;
         }
         // Writes go on meanwhile: the reserve is large enough for them.
-        let Some(to) = choose_successor_except(&self.raft.metrics().borrow_watched(), low) else {
+        let unfit = &(voters - heard) | low;
+        let Some(to) = choose_successor_except(&self.raft.metrics().borrow_watched(), &unfit) else {
             return refuse(&format!("member {id}, which leads,"));
         };
         tracing::warn!(to, "the disk is nearly full: handing leadership over");
@@ -251,40 +349,36 @@ impl ConsistencyChecker {
         None
     }
 
-    /// Sends a check to all other members, with the hash of the majority when that is known. Returns the reports of
-    /// those that answer in time.
-    async fn send(
+    fn request(&self, reports: &Reports, index: u64) -> pb::CompareRequest {
+        pb::CompareRequest {
+            index,
+            refusing: self.responder.write_refusal.current().as_ref().map(convert::refusal_to_pb),
+            level: self.responder.levels.cluster(),
+            lowest_reported_level: self.lowest_level(reports),
+            logs: self.peers.stored_logs.to_pb(),
+            ..pb::CompareRequest::default()
+        }
+    }
+
+    /// Makes a call for each other member. It returns the member, the index, and the answer if one came in time.
+    fn send(
         &self,
-        index: u64,
-        refusal: Option<&WriteRefusal>,
-        majority: Option<u128>,
-    ) -> BTreeMap<u64, MemberReport> {
-        let others: Vec<(u64, String)> = {
-            let metrics = self.raft.metrics();
-            let now = metrics.borrow_watched();
-            let members = now.membership_config.membership().nodes();
-            members.filter(|(id, _)| **id != now.id).map(|(id, address)| (*id, address.peer.clone())).collect()
-        };
-        let majority = majority.map(|hash| hash.to_be_bytes().to_vec()).unwrap_or_default();
-        let reports = others.iter().map(|(peer, address)| {
-            let request = pb::CompareRequest {
-                header: self.peers.headers.to(*peer),
-                index,
-                refusing: refusal.map(convert::refusal_to_pb),
-                whole_majority: majority.clone().into(),
-                level: self.responder.levels.cluster(),
-                lowest_reported_level: self.responder.levels.lowest_reported(),
-                logs: self.peers.stored_logs.to_pb(),
+        request: &pb::CompareRequest,
+    ) -> Vec<impl Future<Output = (u64, u64, Option<pb::CompareResponse>)> + use<>> {
+        let membership = self.raft.metrics().borrow_watched().membership_config.clone();
+        let others = membership.membership().nodes().filter(|(id, _)| **id != self.peers.headers.id);
+        let calls = others.map(|(&member, address)| {
+            let peers = self.peers.clone();
+            let client = peers.client(member, &address.peer, Lane::Control).ok();
+            let index = request.index;
+            let request = pb::CompareRequest { header: peers.headers.to(member), ..request.clone() };
+            let call = async move {
+                let answer = timeout(TIMEOUT, client?.compare(request)).await.ok()?.ok()?.into_inner();
+                peers.headers.check(answer.header.as_ref()).is_ok().then_some(answer)
             };
-            async move {
-                let mut client = self.peers.client(*peer, address, Lane::Control).ok()?;
-                let answer = timeout(TIMEOUT, client.compare(request)).await.ok()?.ok()?.into_inner();
-                self.peers.headers.check(answer.header.as_ref()).ok()?;
-                let hash = <[u8; 16]>::try_from(&answer.whole[..]).ok().map(u128::from_be_bytes);
-                Some((*peer, MemberReport { hash, is_disk_low: answer.is_low, level: answer.level }))
-            }
+            async move { (member, index, call.await) }
         });
-        join_all(reports).await.into_iter().flatten().collect()
+        calls.collect()
     }
 }
 

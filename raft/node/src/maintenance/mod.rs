@@ -15,6 +15,7 @@ use crate::maintenance::consistency_check::{ConsistencyChecker, HashResponder};
 use crate::maintenance::disk_space::DiskSpace;
 use crate::maintenance::scrub::Scrubber;
 use crate::state::hash_history::HashHistory;
+use crate::state::pending_proposals::PendingProposals;
 
 pub(crate) mod consistency_check;
 pub(crate) mod disk_space;
@@ -37,6 +38,7 @@ pub(crate) struct Maintained {
 /// Makes what answers the leader's consistency checks, and starts to watch the room on the disk, which it reports.
 pub(crate) fn responder(
     context: &Context,
+    pending: Arc<PendingProposals>,
     hash_history: Arc<HashHistory>,
     faults: Option<Arc<Faults>>,
 ) -> Arc<HashResponder> {
@@ -44,12 +46,14 @@ pub(crate) fn responder(
     let disk_space = Arc::new(DiskSpace::new(&config.data_dir, config.limits.reserve_bytes));
     tokio::spawn(disk_space.clone().watch(context.clone(), faults));
     Arc::new(HashResponder {
+        pending,
+        metrics: context.metrics.clone(),
         hash_history,
         disk_space,
         write_refusal: Arc::default(),
         applied: context.applied.clone(),
         fence: Fence::new(&config.data_dir, context.exit.clone()),
-        levels: Arc::new(FeatureLevels::new(config.level)),
+        levels: Arc::new(FeatureLevels::new(config.level, context.applied.clone())),
     })
 }
 
@@ -64,6 +68,6 @@ pub(crate) fn start(context: &Context, maintained: Maintained, responder: Arc<Ha
     if let Some(scrubber) = scrubber {
         tokio::spawn(scrubber.run());
     }
-    tokio::spawn(ConsistencyChecker { raft, peers, status: status.clone(), responder }.run());
+    tokio::spawn(ConsistencyChecker { raft, peers, store: store.clone(), status: status.clone(), responder }.run());
     tokio::spawn(history_compaction::run(store, status, config.compaction));
 }

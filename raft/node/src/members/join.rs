@@ -7,6 +7,8 @@
 //! - a cluster exists, and its membership has this birth: this is that first member, which starts a little late;
 //! - a cluster exists without this birth: the folder was emptied since, or is new. The member asks for a new id, and
 //!   starts as a learner. Its certificate proves that it may, unless the member was removed.
+//!
+//! A first member that knows of an existing cluster is configured with the id 0, and so never forms another.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -32,8 +34,8 @@ use crate::types::Address;
 
 /// Interval between rounds of hellos.
 const ROUND_INTERVAL: Duration = Duration::from_millis(50);
-/// How long joining may take: the leader commits a membership.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long joining may take: several reads and commits, each up to two seconds with distant members and slow disks.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// A living cluster adds a member within seconds. After this long the others are no majority, and people have to act.
 const STUCK_AFTER: Duration = Duration::from_secs(10);
 
@@ -46,6 +48,8 @@ pub(crate) struct JoinOutcome {
 
 /// The identity in a data folder. At the first use it is made, with a new birth. Blocks.
 pub(crate) fn load_identity(folder: &Path, config: &NodeConfig, log_is_empty: bool) -> io::Result<Identity> {
+    let as_first_member = config.initial_members.iter().find(|member| member.name == config.name);
+    let id = if config.id == 0 { as_first_member.map_or(0, |member| member.id) } else { config.id };
     if let Some(mut known) = Identity::read(folder)? {
         // A folder made by a restore gets its cluster and its member at its first start.
         let before = known.clone();
@@ -53,14 +57,14 @@ pub(crate) fn load_identity(folder: &Path, config: &NodeConfig, log_is_empty: bo
             known.cluster.clone_from(&config.cluster_id);
         }
         if known.member == 0 && !log_is_empty {
-            known.member = config.id;
+            known.member = id;
         }
         if known != before {
             known.write(folder)?;
         }
         return Ok(known);
     }
-    let member = if log_is_empty && !config.has_joined() { 0 } else { config.id };
+    let member = if log_is_empty && !config.has_joined() { 0 } else { id };
     let identity = Identity { cluster: config.cluster_id.clone(), member, birth: RandomSource.id() };
     identity.write(folder)?;
     Ok(identity)
@@ -119,7 +123,7 @@ struct HelloRound {
 
 impl HelloRound {
     async fn send(config: &NodeConfig, known: &Identity, peers: &Peers) -> Self {
-        let first = config.initial_members.iter().filter(|m| m.id != config.id);
+        let first = config.initial_members.iter().filter(|m| m.name != config.name);
         let mut others: Vec<(String, Option<u64>)> = first.map(|m| (m.peer_address.clone(), Some(m.id))).collect();
         others.extend(config.peers.iter().map(|address| (address.clone(), None)));
         let hellos = others.into_iter().map(|(address, id)| async move {

@@ -11,10 +11,7 @@ use tonic::Status;
 
 use crate::peer::connections::{Lane, Peers};
 use crate::peer::headers::PROTOCOL_VERSION;
-use crate::peer::hello::hello;
-
-/// How long an answer may take.
-const TIMEOUT: Duration = Duration::from_millis(500);
+use crate::peer::hello::{TIMEOUT, hello};
 
 /// Interval between searches for one member: at first, and at most. A member that has moved says so to all members that
 /// it reaches, so later searches are for members that reach nobody.

@@ -9,8 +9,8 @@ use tonic::Status;
 use crate::peer::connections::Peers;
 use crate::peer::headers::PROTOCOL_VERSION;
 
-/// How long an answer may take.
-const TIMEOUT: Duration = Duration::from_millis(500);
+/// How long an answer may take: TCP, TLS and the call at a round trip of 300 ms, and one lost packet.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Says hello as the member `from` to the one that listens at an address. `to` is its id, or 0 when that is not known.
 /// `entries` is the number of entries in this member's log, when it asks whether it had more, and else 0.

@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
 use crate::config::Limits;
-use crate::feature_level::{Feature, FeatureLevels};
+use crate::feature_level::FeatureLevels;
 use crate::log::payload;
 use crate::metrics::{Metrics, increment};
 use crate::propose::pacing::{BatchPacing, PacingPolicy};
@@ -129,7 +129,7 @@ pub(crate) async fn run(
             continue;
         }
         let proposals = batch.iter().map(|proposal| &proposal.encoded);
-        let payload = payload::join(proposals, levels.allow(Feature::CompressedEntries));
+        let payload = levels.payload(proposals);
         if payload::is_compressed(&payload) {
             increment(&metrics.compressed_entries);
         }

@@ -20,6 +20,12 @@ pub(crate) struct AppliedState {
     pub(crate) revision: Revision,
     /// The epoch in force.
     pub(crate) epoch: Epoch,
+    /// What the state counts towards the memory budget.
+    pub(crate) size_bytes: u64,
+    /// The stored feature level.
+    pub(crate) feature_level: Option<u32>,
+    /// The stored memory of the smallest voter.
+    pub(crate) voter_memory_bytes: Option<u64>,
     /// The hash over the whole state.
     pub(crate) hash: u128,
 }

@@ -14,7 +14,7 @@ use openraft::alias::SnapshotOf;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use raft_log::{StateStore, codec};
-use raft_state::{Command, CommandId, Event, Keyring, Revision, SequencedCommand, State, WatchCache};
+use raft_state::{ClusterSetting, Command, CommandId, Event, Keyring, Revision, SequencedCommand, State, WatchCache};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
@@ -384,7 +384,11 @@ impl Applier {
         let (revision, epoch, hash) = (snapshot.revision(), snapshot.epoch(), self.hash());
         self.removed_ids.set(snapshot.cluster_metadata().retired());
         self.revocations.set(snapshot.cluster_metadata());
-        self.applied.send_replace(AppliedState { index, revision, epoch, hash });
+        let size_bytes = self.state.size_bytes();
+        let feature_level = snapshot.cluster_metadata().setting(ClusterSetting::FeatureLevel);
+        let voter_memory_bytes = snapshot.cluster_metadata().setting(ClusterSetting::VoterMemory);
+        let applied = AppliedState { index, revision, epoch, size_bytes, feature_level, voter_memory_bytes, hash };
+        self.applied.send_replace(applied);
     }
 }
 

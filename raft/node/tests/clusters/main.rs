@@ -14,5 +14,6 @@ mod relocation;
 mod replication;
 mod restore;
 mod rollback;
+mod settings;
 mod slow_network;
 mod snapshots;

@@ -16,8 +16,8 @@ use trireme_process::say;
 
 use crate::output::Output;
 
-/// A master that accepts a connection within this is alive.
-const PROBE_LIMIT: Duration = Duration::from_millis(500);
+/// A master that accepts a connection within this is alive. It allows for a distant master and a lost packet.
+const PROBE_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 pub struct Recover {

@@ -70,7 +70,11 @@ impl MasterStatus {
         let StatusParts { node, requests, manager, certificates, keyring, has_ca_key, backups, data_dir, identity } =
             parts;
         let mut registry = Registry::default();
-        registry.register_collector(Box::new(store::StoreMetrics { node: node.clone(), data_dir }));
+        registry.register_collector(Box::new(store::StoreMetrics {
+            usage: Default::default(),
+            node: node.clone(),
+            data_dir,
+        }));
         requests.register(&mut registry, node.clone());
         manager.register(&mut registry);
         process::register(&mut registry, certificates.clone());

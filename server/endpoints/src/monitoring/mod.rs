@@ -5,10 +5,12 @@
 pub mod cluster;
 mod history;
 mod master_status;
+mod memory_limit;
 mod process;
 pub mod report;
 mod sampler;
 mod store;
+mod store_usage;
 
 use std::sync::Arc;
 
@@ -24,6 +26,7 @@ use prometheus_client::registry::Registry;
 use raft_state::store::Store;
 
 pub use master_status::{ManagerMetrics, MasterStatus, StatusParts};
+pub use memory_limit::report_memory_limit;
 pub use process::{register as register_process, usage as process_usage};
 
 /// The path of the metrics.
@@ -67,7 +70,9 @@ pub fn health_router(store: Arc<dyn Store>) -> Router {
 }
 
 async fn metrics(State(master): State<Arc<MasterStatus>>) -> Response {
-    in_text(&master.registry)
+    // Counting a large store by namespace takes too long for a thread that serves requests.
+    let page = tokio::task::spawn_blocking(move || in_text(&master.registry)).await;
+    page.unwrap_or_else(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response())
 }
 
 fn in_text(registry: &Registry) -> Response {

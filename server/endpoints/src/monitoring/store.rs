@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, NoLabelSet};
 use prometheus_client::metrics::MetricType;
@@ -13,10 +14,13 @@ use raft_node::{Histogram, Node, RaftStatus};
 use raft_state::Snapshot;
 use raft_state::store::{Store, StoreStatus};
 
+use super::store_usage::StoreUsage;
+
 /// Reads the member's metrics whenever Prometheus asks.
 pub struct StoreMetrics {
     pub(super) node: Arc<Node>,
     pub(super) data_dir: PathBuf,
+    pub(super) usage: Mutex<StoreUsage>,
 }
 
 impl std::fmt::Debug for StoreMetrics {
@@ -54,6 +58,7 @@ impl Collector for StoreMetrics {
         let completed = self.node.metrics().scrub_completed_s.load(Ordering::Relaxed);
         let help = "When the last pass of the scrub went through, in seconds since 1970";
         gauge(&mut encoder, "trireme_scrub_completed_timestamp_seconds", help, completed)?;
+        self.memory(&mut encoder, &snapshot)?;
         self.disk(&mut encoder)
     }
 }
@@ -160,6 +165,22 @@ impl StoreMetrics {
             let member = status.members.iter().find(|member| member.id == id);
             let labels = [("peer", member.map_or_else(|| id.to_string(), |member| member.name.clone()))];
             ConstGauge::new(entries).encode(lag.encode_family(&labels)?)?;
+        }
+        Ok(())
+    }
+
+    fn memory(&self, encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> Written {
+        let limit = self.node.metrics().memory_limit_bytes.load(Ordering::Relaxed);
+        gauge(encoder, "trireme_memory_limit_bytes", "Memory of this master's machine or cgroup", limit)?;
+        if let Some(usage) = self.node.memory_usage() {
+            gauge(encoder, "trireme_store_size_bytes", "Size of all live keys and values", usage.used_bytes)?;
+            let help = "Size at which writes that grow the store are refused";
+            gauge(encoder, "trireme_store_memory_budget_bytes", help, usage.budget_bytes)?;
+        }
+        let help = "Size of the 50 largest pairs of resource and namespace";
+        let mut sizes = encoder.encode_descriptor("trireme_store_resource_bytes", help, None, MetricType::Gauge)?;
+        for (labels, bytes) in self.usage.lock().largest(snapshot) {
+            ConstGauge::new(*bytes).encode(sizes.encode_family(labels)?)?;
         }
         Ok(())
     }

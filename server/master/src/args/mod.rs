@@ -30,6 +30,9 @@ pub struct Args {
     /// sa.key and front-proxy-ca.crt/.key, where they exist, sign tokens and the certificate for aggregated APIs.
     #[arg(long, env = "TRIREME_TLS_DIR")]
     pub(super) tls_dir: PathBuf,
+    /// Where this master records the other members, so that it rejoins them if it loses --data-dir. By default --tls-dir.
+    #[arg(long, value_name = "DIRECTORY", env = "TRIREME_MEMBER_LIST_DIR")]
+    pub(super) member_list_dir: Option<PathBuf>,
     /// Address of the API.
     #[arg(long, default_value = "127.0.0.1:6443", env = "TRIREME_API_LISTEN")]
     pub(super) api_listen: SocketAddr,
@@ -49,6 +52,10 @@ pub struct Args {
     /// Bytes of room on the disk of --data-dir below which writes are refused.
     #[arg(long, default_value_t = Limits::default().reserve_bytes, env = "TRIREME_DISK_RESERVE")]
     pub(super) disk_reserve: u64,
+    /// Size of the store at which writes that grow it are refused, in bytes or as in 512Mi or 8Gi. By default about 40% of the
+    /// smallest voter's memory. The same on every master.
+    #[arg(long, value_name = "SIZE", value_parser = budget_bytes, env = "TRIREME_MEMORY_BUDGET")]
+    pub(super) memory_budget: Option<u64>,
     /// Bytes of log kept below the latest snapshot, for members that lag a little; others get the snapshot.
     #[arg(long, default_value_t = Limits::default().keep_log_bytes, env = "TRIREME_KEEP_LOG_BYTES")]
     pub(super) keep_log_bytes: u64,
@@ -132,6 +139,14 @@ pub struct Args {
     pub(super) features: features::Args,
     #[command(flatten)]
     pub(super) history: history::Args,
+}
+
+/// Parses a budget. A new cluster's own objects need most of a MiB, so less is a mistake, such as a missing unit.
+fn budget_bytes(text: &str) -> Result<u64, &'static str> {
+    let units = [("Ki", 1 << 10), ("Mi", 1 << 20), ("Gi", 1 << 30), ("Ti", 1 << 40), ("", 1)];
+    let bytes =
+        units.iter().find_map(|(unit, factor)| text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(*factor));
+    bytes.filter(|bytes| *bytes >= 1 << 20).ok_or("expected a size of at least 1Mi, such as 512Mi or 8Gi")
 }
 
 impl Args {

@@ -180,7 +180,7 @@ impl CheckedToken {
         let command = match self.stored.hash {
             hash if hash == claimed => return Ok(()),
             hash if hash != unused => return Err(used()),
-            _ if node.levels().have_reached(Feature::Revocations) => Command::ClaimJoinToken { id, unused, claimed },
+            _ if node.levels().allow(Feature::Revocations) => Command::ClaimJoinToken { id, unused, claimed },
             // Earlier builds refuse the token afterwards too. Only two joins at the same instant can both pass.
             _ => Command::JoinToken { id, token: Some(JoinToken { hash: claimed, ..self.stored.clone() }) },
         };

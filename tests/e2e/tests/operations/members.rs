@@ -192,3 +192,60 @@ async fn cluster_recovers_from_lost_disks_and_from_one_disk() {
         assert_has(&cluster, master, &again.names).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wiped_first_master_waits_for_its_cluster() {
+    // As after `trireme install`: m1 has only itself in --member.
+    let cluster = Cluster::up(1, 0).expect("a cluster");
+    let object = json!({"metadata": {"name": "before"}});
+    cluster.client(0).await.expect("m1").post(PATH, &object).await.expect("an answer").success().expect("created");
+    cluster.local(&["up", "--masters=3"]).expect("it grows");
+    wait_for_members(&cluster, 3, 0);
+    cluster.local(&["down"]).expect("a stop");
+    std::fs::remove_dir_all(cluster.dir().join("m1/data")).expect("an emptied folder");
+    std::thread::scope(|scope| {
+        scope.spawn(|| cluster.start("m1").expect("m1 serves"));
+        let begun = Instant::now();
+        while !std::fs::read_to_string(cluster.dir().join("m1/log")).is_ok_and(|log| log.contains("waits to rejoin")) {
+            assert!(begun.elapsed() < Duration::from_secs(20), "m1 does not wait");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        scope.spawn(|| cluster.start("m2").expect("m2 serves"));
+        cluster.start("m3").expect("m3 serves");
+    });
+    wait_for_members(&cluster, 3, 0);
+    assert_eq!(cluster.standing(0).await.expect("m1")["id"], 4, "m1 has a new member id");
+    assert_has(&cluster, 0, &["before".to_owned()]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_store_restarts_and_clears_by_deletion() -> anyhow::Result<()> {
+    const NAMESPACE: &str = "/api/v1/namespaces/filler";
+    let cluster = Cluster::with_variables(1, 1, &[("TRIREME_MEMORY_BUDGET", "2Mi")])?;
+    let client = cluster.client(0).await?;
+    client.post("/api/v1/namespaces", &json!({"metadata": {"name": "filler"}})).await?.success()?;
+    let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "nginx"}]}});
+    let begun = Instant::now();
+    let create_eventually = async |client: &Client, path: &str, object: &Value| {
+        while let Err(error) = client.post(path, object).await?.success() {
+            anyhow::ensure!(begun.elapsed() < Duration::from_secs(60), error);
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        Ok(())
+    };
+    create_eventually(&client, &format!("{NAMESPACE}/pods"), &pod).await?;
+    let large = json!({"metadata": {"generateName": "large"}, "data": {"text": "x".repeat(800_000)}});
+    for _ in 0..3 {
+        client.post(&format!("{NAMESPACE}/configmaps"), &large).await?.success()?;
+    }
+    cluster.kill("m1")?;
+    cluster.start("m1")?;
+    let client = cluster.client(0).await?;
+    let refused = client.post(PATH, &large).await?.json()?;
+    assert_eq!(refused["code"], 507);
+    assert!(refused["message"].to_string().contains("memory budget is 2.0 MiB"), "{refused}");
+    let metrics = String::from_utf8(client.get("/metrics").await?.body.to_vec())?;
+    assert!(metrics.contains(r#"trireme_store_resource_bytes{resource="configmaps",namespace="filler"} 24"#));
+    client.delete(NAMESPACE).await?.success()?;
+    create_eventually(&client, PATH, &large).await
+}

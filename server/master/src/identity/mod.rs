@@ -1,5 +1,7 @@
 //! The member identity of a master: a first member of a new cluster, or one that joins.
 
+pub(super) mod member_list;
+
 use anyhow::{Context, Result};
 use raft_node::Identity;
 use trireme_process::systemd;

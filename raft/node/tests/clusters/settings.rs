@@ -1,0 +1,75 @@
+//! What the leader derives from the members' reports: the feature level and the memory budget.
+
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use raft_node::{FEATURE_LEVEL, NodeConfig};
+use raft_state::store::memory_budget::default_budget;
+use raft_state::store::{ProposeError, Rejection, Store};
+use raft_state::{Attribution, ClusterSetting, Command, Outcome, Refusal};
+
+use crate::cluster::{Cluster, TIMEOUT, create_command, sees, wait_for};
+
+async fn wait_for_setting(cluster: &Cluster, members: &[u64], setting: ClusterSetting, value: u64) {
+    let has_it = |id: &u64| cluster.node(*id).snapshot().cluster_metadata().setting(setting) == Some(value);
+    wait_for("the setting is stored", || members.iter().all(has_it).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn level_and_budget_outlast_a_power_cut_and_a_member() {
+    let mut cluster = Cluster::start(3).await;
+    let set_memory =
+        |cluster: &Cluster, id, bytes| cluster.node(id).metrics().memory_limit_bytes.store(bytes, Ordering::Relaxed);
+    cluster.create_one(1).await;
+    for (id, bytes) in [(1, 1 << 30), (2, 1 << 30), (3, 800)] {
+        set_memory(&cluster, id, bytes);
+    }
+    wait_for_setting(&cluster, &[1, 2], ClusterSetting::FeatureLevel, FEATURE_LEVEL.into()).await;
+    wait_for_setting(&cluster, &[1, 2], ClusterSetting::VoterMemory, 800).await;
+    for id in 1..=3 {
+        cluster.kill(id).await;
+    }
+    let (one, two) = tokio::join!(cluster.try_start(cluster.config(1)), cluster.try_start(cluster.config(2)));
+    cluster.nodes = vec![one.ok(), two.ok(), None];
+    set_memory(&cluster, 1, 1 << 30);
+    cluster.leader().await;
+    for node in cluster.running() {
+        // A command of a higher level waits for the new leader's check.
+        let outcomes = node.propose(vec![Command::Objects(Vec::new())], Instant::now() + TIMEOUT).await;
+        assert_eq!(outcomes, Ok(vec![Outcome::Refused(Refusal::NotFound)]));
+        assert_eq!(node.levels().cluster(), FEATURE_LEVEL);
+        assert_eq!(node.memory_usage().expect("a budget").budget_bytes, default_budget(800));
+    }
+    let refused = cluster.create(1, "more").await;
+    assert!(matches!(refused, Err(ProposeError::NotApplied(Rejection::ReadOnly(_)))), "{refused:?}");
+    cluster.start_one(3).await;
+    set_memory(&cluster, 3, 1 << 29);
+    wait_for_setting(&cluster, &[1], ClusterSetting::VoterMemory, 1 << 29).await;
+    cluster.create(1, "more").await.expect("there is room again");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_of_a_cut_off_member_follow_a_lowered_level() {
+    let mut cluster = Cluster::start(3).await;
+    wait_for_setting(&cluster, &[1, 2, 3], ClusterSetting::FeatureLevel, FEATURE_LEVEL.into()).await;
+    let away = cluster.follower().await;
+    let others: Vec<u64> = (1..=3).filter(|id| *id != away).collect();
+    others.iter().for_each(|other| cluster.faults.cut(away, *other));
+    cluster.stop(others[1]).await;
+    let lowered = cluster.try_start(NodeConfig { level: 2, ..cluster.config(others[1]) }).await;
+    cluster.nodes[others[1] as usize - 1] = Some(lowered.expect("a start"));
+    wait_for_setting(&cluster, &others, ClusterSetting::FeatureLevel, 2).await;
+    let node = cluster.node(away);
+    assert_eq!(node.levels().cluster(), FEATURE_LEVEL);
+    // An entry with a newer command would be missing at this member.
+    cluster.faults.heal();
+    cluster.faults.skip_commands(others[1], |command| command.feature() as u32 > 2);
+    let commands = vec![
+        Command::Attributed(Attribution::default(), Box::new(create_command("attributed"))),
+        Command::Objects(create_command("atomic").object_writes().to_vec()),
+    ];
+    wait_for("it has a leader", || node.status().borrow().ready.then_some(())).await;
+    let outcomes = node.propose(commands, Instant::now() + TIMEOUT).await.expect("outcomes");
+    assert!(matches!(outcomes[..], [Outcome::Done { .. }, Outcome::Refused(Refusal::Conflict { .. })]), "{outcomes:?}");
+    assert!(sees(cluster.node(others[1]), "attributed").await && !sees(node, "atomic").await);
+}

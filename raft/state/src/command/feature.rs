@@ -1,0 +1,80 @@
+//! Feature levels: the formats that a build writes and earlier builds cannot read, and the level that each command needs.
+
+use crate::{Command, Outcome, Refusal, Revision};
+
+/// The format that each level adds. Numbers are never reused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u32)]
+pub enum Feature {
+    /// The formats of the first builds.
+    Plain = 1,
+    /// Log entries are compressed.
+    CompressedEntries = 2,
+    /// Leases of the etcd API may have negative ids, and its users may be authenticated.
+    EtcdUsers = 3,
+    /// Tokens of ServiceAccounts are signed with ES256, and name configured issuers.
+    SharedTokens = 4,
+    /// One command writes an object and the quotas that it is charged to.
+    AtomicObjects = 5,
+    /// Revoked certificates are refused, and one command claims a join token.
+    Revocations = 6,
+    /// Writes name their authors, and members keep the history of objects.
+    History = 7,
+    /// The state machine adds charges to the usage of quotas.
+    Charges = 8,
+    /// A write may carry the premise of its admission.
+    Premises = 9,
+}
+
+/// The highest level of this build.
+pub const FEATURE_LEVEL: u32 = Feature::Premises as u32;
+
+/// No store reaches this revision, so every build refuses to compact at it.
+const UNREACHABLE: Revision = Revision::MAX;
+
+impl Command {
+    /// The lowest level whose builds can read this command.
+    pub fn feature(&self) -> Feature {
+        match self {
+            Self::Object(_)
+            | Self::OpenEpoch { .. }
+            | Self::EtcdTxn(_)
+            | Self::LeaseGrant { .. }
+            | Self::LeaseRevoke { .. }
+            | Self::OpenLeaseEpoch { .. }
+            | Self::LeaseExpire { .. }
+            | Self::AllocateMemberId
+            | Self::JoinToken { .. }
+            | Self::BumpRevision { .. }
+            | Self::Compact { .. } => Feature::Plain,
+            Self::LeaseGrantSigned { .. } => Feature::EtcdUsers,
+            Self::Objects(_) => Feature::AtomicObjects,
+            Self::ClaimJoinToken { .. } => Feature::Revocations,
+            Self::History(_) => Feature::History,
+            Self::Attributed(_, command) => command.feature().max(Feature::History),
+            Self::Charged(..) => Feature::Charges,
+            Self::Premised(_, command) => command.feature().max(Feature::Premises),
+        }
+    }
+
+    /// This command in a form that builds of `level` can read. An attribution is dropped. Any other command above the level
+    /// becomes one that is always refused. The refusal goes through the log because an earlier copy may have been applied:
+    /// then the retry window returns that copy's outcome.
+    #[must_use]
+    pub fn lowered_to(self, level: u32) -> Self {
+        match self {
+            command if command.feature() as u32 <= level => command,
+            Self::Attributed(_, command) => command.lowered_to(level),
+            _ => Self::Compact { revision: UNREACHABLE },
+        }
+    }
+}
+
+impl Outcome {
+    /// Turns the refusal of a [lowered](Command::lowered_to) command into a conflict, on which its proposer builds it again.
+    pub fn map_lowered_to_conflict(&mut self) {
+        if matches!(self, Self::Refused(Refusal::BadCompaction { requested: UNREACHABLE, .. })) {
+            *self = Self::Refused(Refusal::FALSE_PREMISE);
+        }
+    }
+}

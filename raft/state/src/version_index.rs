@@ -1,0 +1,137 @@
+//! A sparse index of stored versions by key, for reads at old revisions.
+//!
+//! Each stored version names the one that it superseded. A read follows that chain back from the nearest later version that it
+//! knows: one in this index, or the live one. The index has every deletion, because no live version leads to a deleted key, and
+//! enough updates to keep the walk short. It is built when the state is loaded, and is neither stored nor hashed.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::{KeyRange, Revision, RevisionKey, VersionRecord};
+
+/// One in this many versions of a key is indexed: a walk takes well below a millisecond, and an update about two bytes of memory.
+const STRIDE: u64 = 16;
+/// Every update of this size is indexed: it is larger than a block on disk, so that reading past it is slow.
+const LARGE_BYTES: usize = 32 << 10;
+/// The number of keys that a reader or the pruning visits while it holds the lock, which apply needs too.
+const KEYS_PER_LOCK: usize = 1024;
+
+/// An indexed update or deletion.
+#[derive(Clone, Copy, Debug)]
+pub struct IndexedVersion {
+    /// Where it is stored.
+    pub at: RevisionKey,
+    /// The revision at which its key was created.
+    pub create_revision: Revision,
+}
+
+/// The index. The state and all of its snapshots share it, so it may have versions that are newer than a snapshot.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct VersionIndex(Arc<Mutex<Versions>>);
+
+#[derive(Debug, Default)]
+struct Versions {
+    /// In ascending order for each key.
+    by_key: BTreeMap<Arc<[u8]>, Vec<IndexedVersion>>,
+    /// Versions up to this revision may have been pruned.
+    floor: Revision,
+    /// The key at which the pruning continues, and the floor at which that pass began.
+    pruning: Option<Arc<[u8]>>,
+    pruning_floor: Revision,
+}
+
+/// Whether a put with this version number and size is indexed.
+pub(crate) fn is_indexed(version: u64, bytes: usize) -> bool {
+    version > 1 && (version.is_multiple_of(STRIDE) || bytes >= LARGE_BYTES)
+}
+
+impl VersionIndex {
+    fn lock(&self) -> MutexGuard<'_, Versions> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds a version that is newer than all others of its key.
+    pub(crate) fn insert(&self, key: &[u8], version: IndexedVersion) {
+        self.lock().by_key.entry(key.into()).or_insert_with(|| Vec::with_capacity(1)).push(version);
+    }
+
+    /// Adds a new record if it is one of those that are indexed.
+    pub(crate) fn record(&self, at: RevisionKey, record: &VersionRecord) {
+        if record.payload.as_ref().is_none_or(|payload| is_indexed(record.version, payload.len())) {
+            self.insert(&record.key, IndexedVersion { at, create_revision: record.create_revision });
+        }
+    }
+
+    /// Drops some of the versions up to the compaction floor. Returns whether keys are left to visit.
+    pub(crate) fn prune_some(&self, floor: Revision) -> bool {
+        let index = &mut *self.lock();
+        index.floor = floor;
+        if index.pruning.is_none() && index.pruning_floor < floor {
+            index.pruning = Some(Arc::default());
+            index.pruning_floor = floor;
+        }
+        let Some(first) = index.pruning.take() else { return false };
+        let mut emptied = Vec::new();
+        let mut keys = index.by_key.range_mut(first..);
+        for (key, versions) in keys.by_ref().take(KEYS_PER_LOCK) {
+            *versions = versions.split_off(versions.partition_point(|version| version.at.revision <= floor));
+            if versions.is_empty() {
+                emptied.push(key.clone());
+            }
+        }
+        index.pruning = keys.next().map(|(key, _)| key.clone());
+        for key in emptied {
+            index.by_key.remove(&key);
+        }
+        index.pruning.is_some()
+    }
+
+    /// For each key of a range that existed at `revision`, its first indexed version after that revision and up to `latest`, in key
+    /// order. `None` when `revision` is compacted.
+    pub(crate) fn first_after(
+        &self,
+        keys: &KeyRange,
+        revision: Revision,
+        latest: Revision,
+    ) -> Option<Vec<(Arc<[u8]>, RevisionKey)>> {
+        let mut found = Vec::new();
+        let mut next = (!keys.is_empty()).then(|| Arc::<[u8]>::from(&keys.start[..]));
+        while let Some(first) = next {
+            let index = self.lock();
+            if revision < index.floor {
+                return None;
+            }
+            let mut range = index.by_key.range::<[u8], _>((Bound::Included(&*first), keys.upper()));
+            for (key, versions) in range.by_ref().take(KEYS_PER_LOCK) {
+                if let Some(later) = versions.get(versions.partition_point(|version| version.at.revision <= revision))
+                    && later.create_revision <= revision
+                    && later.at.revision <= latest
+                {
+                    found.push((key.clone(), later.at));
+                }
+            }
+            next = range.next().map(|(key, _)| key.clone());
+        }
+        Some(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn compaction_prunes_the_index_in_steps() {
+        let index = VersionIndex::default();
+        for revision in 1..=5000_u64 {
+            let at = RevisionKey { revision, sub: 0 };
+            index.insert(&revision.to_le_bytes(), IndexedVersion { at, create_revision: 1 });
+        }
+        assert!(index.prune_some(2000));
+        while index.prune_some(2000) {}
+        assert_eq!(index.lock().by_key.len(), 3000);
+        assert_eq!(index.first_after(&KeyRange::ALL, 2000, 4500).unwrap().len(), 2500);
+        assert!(index.first_after(&KeyRange::ALL, 1999, 4500).is_none());
+    }
+}
