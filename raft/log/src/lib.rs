@@ -18,7 +18,6 @@ mod history_table;
 mod identity;
 mod log;
 mod log_format;
-mod prefault;
 mod repair;
 mod retry_window;
 mod scan;

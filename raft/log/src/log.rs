@@ -68,6 +68,8 @@ pub struct Log {
     /// numbers.
     writes: Mutex<u64>,
     bytes_appended: AtomicU64,
+    /// No record has a higher index.
+    last_index: AtomicU64,
 }
 
 /// Locks a mutex. A panic cannot leave the data of these half-changed, so that poisoning is ignored.
@@ -137,6 +139,7 @@ impl Log {
             prefill: Mutex::default(),
             writes: Mutex::new(writes),
             bytes_appended: AtomicU64::new(0),
+            last_index: AtomicU64::new(end),
         };
         Ok((log, recovered))
     }
@@ -172,10 +175,16 @@ impl Log {
     /// Appends records with contiguous indexes, and saves the committed log id if given, which must be of an earlier record.
     /// Writes to memory only: the records are readable when this returns, and durable when the next [`Log::sync`] calls
     /// `done`. A failed write calls `done` at once.
+    ///
+    /// # Panics
+    /// When the indexes have a gap, or a record would replace one that was not truncated, and so may be acknowledged.
     pub fn append(&self, records: &[(u64, Bytes)], committed: Option<&[u8]>, done: AppendCallback) {
         let mut batch = WriteBatch::default();
         let mut bytes = 0;
+        assert!(records.is_sorted_by(|a, b| a.0 + 1 == b.0), "the records of an append are not contiguous");
         for (index, record) in records {
+            let last = self.last_index.swap(*index, Ordering::Relaxed);
+            assert!(*index > last, "record {index} is appended to a log that ends at {last}");
             batch.put(key(*index), codec::add_checksum(*index, record));
             bytes += record.len() as u64;
         }
@@ -183,7 +192,7 @@ impl Log {
             batch.put(COMMITTED, codec::add_checksum(0, committed));
         }
         let logged = batch.size_in_bytes() + BESIDE_BATCH_BYTES;
-        let written = self.write(&mut lock(&self.writes), batch, &WriteOptions::default());
+        let written = self.write(&mut lock(&self.writes), batch);
         match written {
             Ok(write) => {
                 self.bytes_appended.fetch_add(bytes, Ordering::Relaxed);
@@ -213,22 +222,26 @@ impl Log {
         if planted!(NoFsync) {
             return Ok(());
         }
-        let begun = Instant::now();
-        let synced = self.check_write(self.db.flush_wal(true));
-        if let Some(callback) = self.on_sync.get() {
-            callback(begun.elapsed());
-        }
-        synced?;
+        self.sync_wal()?;
         let last = waiting.iter().rev().find_map(|append| append.index.map(|index| (index, append.write)));
         let Some((index, write)) = last else { return Ok(()) };
         lock(&self.tail).mark(index, write).map_err(Error::file(&self.folder))
     }
 
+    fn sync_wal(&self) -> Result<(), Error> {
+        let begun = Instant::now();
+        let synced = self.check_write(self.db.flush_wal(true));
+        if let Some(callback) = self.on_sync.get() {
+            callback(begun.elapsed());
+        }
+        synced
+    }
+
     /// Writes a batch and numbers it.
-    fn write(&self, writes: &mut u64, mut batch: WriteBatch, options: &WriteOptions) -> Result<u64, Error> {
+    fn write(&self, writes: &mut u64, mut batch: WriteBatch) -> Result<u64, Error> {
         let number = *writes + 1;
         batch.put(WRITES, codec::add_checksum(0, &number.to_le_bytes()));
-        self.check_write(self.db.write_opt(batch, options))?;
+        self.check_write(self.db.write(batch))?;
         *writes = number;
         Ok(number)
     }
@@ -238,12 +251,12 @@ impl Log {
         written.map_err(|error| repair::on_failed_write(&self.folder, error.into()))
     }
 
-    /// Writes a batch and the tail marker durably.
+    /// Writes a batch durably, in the time of one sync.
     fn write_through(&self, batch: WriteBatch) -> Result<(), Error> {
         let mut writes = lock(&self.writes);
-        let number = self.write(&mut writes, batch, &synced())?;
-        self.check_write(self.db.flush_wal(true))?;
-        lock(&self.tail).mark_durably(number).map_err(Error::file(&self.folder))
+        let number = self.write(&mut writes, batch)?;
+        self.sync_wal()?;
+        lock(&self.tail).mark_write(number).map_err(Error::file(&self.folder))
     }
 
     /// Reads the records from `from` to `to` (exclusive): at least one, and no more than fit `bytes_max`. May block.
@@ -301,6 +314,7 @@ impl Log {
         // The marker first: after a crash in between, the log is longer than the marker says, which is harmless.
         lock(&self.tail).lower(index).map_err(Error::file(&self.folder))?;
         let mut batch = WriteBatch::default();
+        self.last_index.fetch_min(index, Ordering::Relaxed);
         batch.delete_range(key(index + 1), key(u64::MAX));
         self.write_through(batch)
     }
@@ -411,6 +425,15 @@ mod tests {
         assert_eq!(indexes(&log, 5, 7), [5, 6]);
         append(&log, 9..=9);
         assert_eq!(indexes(&log, 8, 100), [8, 9]);
+    }
+
+    #[test]
+    #[should_panic(expected = "record 5 is appended to a log that ends at 5")]
+    fn a_record_is_not_replaced_without_a_truncation() {
+        let folder = tempfile::tempdir().unwrap();
+        let (log, _) = Log::open(folder.path()).unwrap();
+        append(&log, 1..=5);
+        append(&log, 5..=6);
     }
 
     #[test]

@@ -4,11 +4,16 @@
 //! with it. It holds the number of the last synced write; appends, votes, truncations and purges all count. It is written
 //! after each sync of the log, and synced once a second, but at once after votes, truncations and purges.
 //!
+//! A thread of its own syncs the marker, and no write waits for that: a marker that lags is still a lower bound. Only lowering it
+//! must be durable before the log changes.
+//!
 //! The file has two slots with a checksum each, which are written in turn: a torn write leaves the other slot.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::mpsc::{self, SyncSender, TrySendError};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::{Error, codec};
@@ -22,7 +27,10 @@ const SLOTS: [u64; 2] = [0, 4096];
 /// The open marker.
 pub(crate) struct TailMarker {
     file: File,
-    synced: Instant,
+    sync_requests: SyncSender<()>,
+    /// Ends when a sync fails or the marker is dropped.
+    syncer: Option<JoinHandle<std::io::Result<()>>>,
+    sync_requested: Instant,
     position: SyncedPosition,
 }
 
@@ -87,7 +95,12 @@ impl TailMarker {
             }
             None => SyncedPosition::default(),
         };
-        Ok((Self { file, synced: Instant::now(), position }, position))
+        let (sync_requests, requests) = mpsc::sync_channel(1);
+        let shared = file.try_clone().map_err(Error::file(path))?;
+        let sync = move || requests.iter().try_for_each(|()| shared.sync_data());
+        let syncer =
+            std::thread::Builder::new().name("tail-marker".to_owned()).spawn(sync).map_err(Error::file(path))?;
+        Ok((Self { file, sync_requests, syncer: Some(syncer), sync_requested: Instant::now(), position }, position))
     }
 
     /// Records that the log is synced up to an index and a write.
@@ -95,17 +108,17 @@ impl TailMarker {
         self.position.index = index;
         self.position.write = write.max(self.position.write);
         self.write()?;
-        if self.synced.elapsed() >= SYNC_EVERY {
-            self.sync()?;
+        if self.sync_requested.elapsed() >= SYNC_EVERY {
+            self.request_sync()?;
         }
         Ok(())
     }
 
-    /// Records that the log is synced up to a vote, truncation or purge. The marker is durable when this returns.
-    pub(crate) fn mark_durably(&mut self, write: u64) -> std::io::Result<()> {
+    /// Records that the log is synced up to a vote, truncation or purge, and starts a sync of the marker.
+    pub(crate) fn mark_write(&mut self, write: u64) -> std::io::Result<()> {
         self.position.write = write.max(self.position.write);
         self.write()?;
-        self.sync()
+        self.request_sync()
     }
 
     /// Lowers the marker before the log is truncated after `index`, durably and in both slots.
@@ -113,7 +126,7 @@ impl TailMarker {
         self.position.index = index;
         self.write()?;
         self.write()?;
-        self.sync()
+        self.file.sync_data()
     }
 
     fn write(&mut self) -> std::io::Result<()> {
@@ -122,10 +135,14 @@ impl TailMarker {
         self.file.write_all_at(&codec::add_checksum(slot, &self.position.encode()), slot)
     }
 
-    fn sync(&mut self) -> std::io::Result<()> {
-        self.file.sync_data()?;
-        self.synced = Instant::now();
-        Ok(())
+    /// Starts a sync unless one is already waiting to start. Returns the error of an earlier one.
+    fn request_sync(&mut self) -> std::io::Result<()> {
+        self.sync_requested = Instant::now();
+        if self.sync_requests.try_send(()) != Err(TrySendError::Disconnected(())) {
+            return Ok(());
+        }
+        let failure = self.syncer.take().and_then(|syncer| syncer.join().ok()?.err());
+        Err(failure.unwrap_or_else(|| std::io::Error::other("an earlier sync of the tail marker failed")))
     }
 }
 

@@ -1,19 +1,16 @@
 //! Reads all versions of the state at a start. Several threads read, check and decode stretches of revisions in turns, and the caller
 //! builds the maps.
 
-use std::borrow::Cow;
 use std::fs::File;
 use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 
-use raft_state::{Entry, Keyring, Refusal, Revision, RevisionKey, Siblings, State};
+use raft_state::{Entry, IndexedVersion, Keyring, Refusal, Revision, RevisionKey, Siblings, State};
 use rocksdb::DB;
-use rocksdb::properties::LIVE_SST_FILES_SIZE;
 use rustix::fs::{Advice, fadvise};
 
 use crate::Error;
-use crate::prefault::{INTERVAL_BYTES, Prefault};
 use crate::scan::uncached_reads;
 use crate::state_format::{VERSIONS, family, parse_version_key, read_version, version_key};
 
@@ -25,9 +22,6 @@ const STRETCH_BYTES: u64 = 4 << 20;
 
 /// The kernel reads no more ahead for one advice than its window, which is 128 KiB by default.
 const ADVICE_BYTES: usize = 128 << 10;
-
-/// A state of so many bytes on disk is loaded into prefaulted memory. A few MB of that stay empty.
-const PREFAULT_BYTES_MIN: u64 = 64 << 20;
 
 /// A reader hands over so many bytes at a time, and is so many batches ahead at most. Each batch wakes the thread that builds the maps.
 const BATCH_BYTES: usize = 1 << 20;
@@ -52,7 +46,7 @@ impl Stretch {
 
 enum Version {
     Put(Arc<Entry>),
-    Deletion(Box<[u8]>),
+    Deletion(Box<[u8]>, IndexedVersion),
 }
 
 /// Versions, and whether their stretch ends with them.
@@ -63,14 +57,12 @@ pub(crate) fn load_all(db: &DB, state: &mut State) -> Result<(), Error> {
     let (stretches, keyring) = (&stretches(db)?, &*state.keyring().clone());
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let count = cores.min(READERS_MAX).min(stretches.len());
-    let bytes = db.property_int_value_cf(family(db, VERSIONS), LIVE_SST_FILES_SIZE)?.unwrap_or(0);
     std::thread::scope(|scope| {
         let mut readers = Vec::new();
         for first in 0..count {
             let (sender, batches) = mpsc::sync_channel(BATCHES_AHEAD);
             let work = move || {
-                let prefault = (bytes >= PREFAULT_BYTES_MIN).then(Prefault::default);
-                let mut reader = Reader { db, keyring, siblings: Siblings::default(), prefault, batches: sender };
+                let mut reader = Reader { db, keyring, siblings: Siblings::default(), batches: sender };
                 let mut own = (first..stretches.len()).step_by(count);
                 own.all(|at| {
                     stretches.get(at + count).into_iter().for_each(Stretch::prefetch);
@@ -90,9 +82,9 @@ pub(crate) fn load_all(db: &DB, state: &mut State) -> Result<(), Error> {
                 for version in versions {
                     match version {
                         Version::Put(entry) => entries.push(entry),
-                        Version::Deletion(key) => {
+                        Version::Deletion(key, deletion) => {
                             state.load_entries(entries.drain(..));
-                            state.load_deletion(&key);
+                            state.load_deletion(&key, deletion);
                         }
                     }
                 }
@@ -129,14 +121,13 @@ struct Reader<'a> {
     db: &'a DB,
     keyring: &'a dyn Keyring,
     siblings: Siblings,
-    prefault: Option<Prefault>,
     batches: mpsc::SyncSender<Batch>,
 }
 
 impl Reader<'_> {
     /// Reads one stretch; false when nothing more is to be read.
     fn read(&mut self, start: Revision, end: Option<Revision>) -> bool {
-        let Self { db, keyring, siblings, prefault, batches } = self;
+        let Self { db, keyring, siblings, batches } = self;
         let key_of = |revision| version_key(RevisionKey { revision, sub: 0 });
         let mut options = uncached_reads();
         if let Some(end) = end {
@@ -153,20 +144,15 @@ impl Reader<'_> {
                 let (at, record) = read_version(key, stored)?;
                 versions.push(match Entry::from_record(at, &record, *keyring) {
                     Some(entry) => Version::Put(siblings.share(entry)),
-                    None if record.payload.is_none() => Version::Deletion(record.key.into()),
+                    None if record.payload.is_none() => Version::Deletion(
+                        record.key.into(),
+                        IndexedVersion { at, create_revision: record.create_revision },
+                    ),
                     None => {
                         let detail = format!("revision {}: {}", at.revision, Refusal::NotDecryptable);
                         return Err(Error::Damaged { what: "the state", detail });
                     }
                 });
-                let is_prefault_due = bytes % INTERVAL_BYTES + stored.len() >= INTERVAL_BYTES;
-                if is_prefault_due
-                    && let (Some(prefault), Some(Version::Put(entry))) = (&mut *prefault, versions.last())
-                    // A value that shares its bytes is put together in a block that says nothing of the heap's end.
-                    && let Cow::Borrowed(value) = entry.value()
-                {
-                    prefault.after(value);
-                }
                 bytes += stored.len();
                 rows.next();
             }
