@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
-use raft_state::history::{History, StoredChange};
+use raft_state::history::{History, StoredChange, StoredVersion, walk_back};
 use raft_state::object_history::{HistoryTable, Rows};
 use raft_state::store::BoxFuture;
 use raft_state::{Keyring, Revision, RevisionKey, State, StateDelta};
@@ -40,7 +40,7 @@ const FILE_BUFFER_BYTES: u64 = 64 << 10;
 /// With any limit of open files, RocksDB opens a table when it is read, and not all at once. This is the lowest that it takes.
 const LAZY_OPEN_FILES: i32 = 20;
 
-/// The applied state on disk. All methods but [`History::after`] may block on the disk.
+/// The applied state on disk. All methods but those of [`History`] may block on the disk.
 ///
 /// The database is in one of the folders `state-<n>`. The file `current` names it, so that an installed snapshot replaces it
 /// atomically.
@@ -48,6 +48,8 @@ pub struct StateStore {
     root: PathBuf,
     db: RwLock<Arc<Database>>,
     window: Mutex<StoredWindow>,
+    /// The log index and the revision of the last write or installed checkpoint; zeros before the first.
+    last_written: Mutex<(u64, Revision)>,
     on_unreadable: OnceLock<OnUnreadable>,
 }
 
@@ -129,6 +131,7 @@ impl StateStore {
             root: root.to_owned(),
             db: RwLock::new(Arc::new(db)),
             window: Mutex::new(window),
+            last_written: Mutex::default(),
             on_unreadable: OnceLock::new(),
         };
         Ok((store, state, applied))
@@ -157,7 +160,13 @@ impl StateStore {
     ///
     /// # Errors
     /// When the write fails.
+    ///
+    /// # Panics
+    /// When the log index or the revision decreases.
     pub fn write(&self, delta: &StateDelta, applied: &LastApplied) -> Result<(), Error> {
+        let next = (applied.index, delta.scalars.revision);
+        let last = std::mem::replace(&mut *self.last_written.lock().unwrap_or_else(PoisonError::into_inner), next);
+        assert!(next.0 >= last.0 && next.1 >= last.1, "index and revision of the state fall from {last:?} to {next:?}");
         let db = self.db();
         let (versions, meta) = (family(&db, VERSIONS), family(&db, META));
         // A batch that grows is copied again and again, into fresh pages each time.
@@ -316,6 +325,8 @@ impl StateStore {
         data_folder::replace(&self.root.join("current"), text_of_current(next).as_bytes())?;
         let old = std::mem::replace(&mut *self.db.write().unwrap_or_else(PoisonError::into_inner), Arc::new(db));
         *self.window.lock().unwrap_or_else(PoisonError::into_inner) = window;
+        *self.last_written.lock().unwrap_or_else(PoisonError::into_inner) =
+            (applied.index, state.snapshot().revision());
         old.mark_obsolete();
         Ok((state, applied))
     }
@@ -458,22 +469,37 @@ impl HistoryTable for StateStore {
 
 impl History for StateStore {
     fn after(&self, after: Revision, max: usize) -> BoxFuture<'_, Vec<StoredChange>> {
+        Box::pin(self.read_history(move |db| page(db, after, max)))
+    }
+
+    fn versions_at(&self, later: Vec<RevisionKey>, revision: Revision) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
+        Box::pin(self.read_history(move |db| {
+            let get = |at| {
+                let stored = db.get_pinned_cf(family(db, VERSIONS), version_key(at))?;
+                stored.map(|stored| read_record(at, &stored)).transpose()
+            };
+            let mut failure = None;
+            let found = walk_back(&later, revision, |at| get(at).map_err(|error| failure = Some(error)).ok()?);
+            failure.map_or(Ok(found), Err)
+        }))
+    }
+}
+
+impl StateStore {
+    /// Reads on a blocking thread. After a failure it never returns, because an empty result would mean that there is no history.
+    async fn read_history<T: Send + 'static>(&self, read: impl FnOnce(&DB) -> Result<T, Error> + Send + 'static) -> T {
         let db = self.db();
-        Box::pin(async move {
-            let read = tokio::task::spawn_blocking(move || page(&db, after, max));
-            match read.await {
-                Ok(Ok(page)) => return page,
-                Ok(Err(error)) => {
-                    tracing::error!(%error, "history cannot be read");
-                    if let Some(callback) = self.on_unreadable.get() {
-                        callback(&error);
-                    }
+        match tokio::task::spawn_blocking(move || read(&db)).await {
+            Ok(Ok(found)) => return found,
+            Ok(Err(error)) => {
+                tracing::error!(%error, "history cannot be read");
+                if let Some(callback) = self.on_unreadable.get() {
+                    callback(&error);
                 }
-                Err(error) => tracing::error!(%error, "history was not read"),
             }
-            // An empty page would mean that there are no later events.
-            std::future::pending().await
-        })
+            Err(error) => tracing::error!(%error, "history was not read"),
+        }
+        std::future::pending().await
     }
 }
 

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use raft_log::{DataFolder, Error, LastApplied, StateStore, VerifiedCheckpoint};
 use raft_state::history::History;
 use raft_state::object_history::{HistoryReader, HistoryTable, PastVersion, Scope};
+use raft_state::store::PastRead;
 use raft_state::txn::{Op, Put};
 use raft_state::{
-    Action, Command, CommandId, Expect, HistoryCommand, Keyring, ObjectCommand, Outcome, Payload, SequencedCommand,
-    State, Txn,
+    Action, Command, CommandId, Expect, HistoryCommand, KeyRange, Keyring, ObjectCommand, Outcome, Payload,
+    SequencedCommand, Snapshot, State, Txn, WatchCache,
 };
 use tests_solo::TestKeyring;
 
@@ -525,4 +526,56 @@ fn a_start_loads_many_stretches_in_the_order_of_their_revisions() {
     let live = world.live();
     drop(world);
     assert!(World::open(folder.path()).0.live() == live);
+}
+
+#[tokio::test]
+async fn old_revisions_are_read_by_range_and_limit() {
+    const FLOOR: u64 = 60;
+    let folder = tempfile::tempdir().unwrap();
+    let (mut world, _) = World::open(folder.path());
+    let mut states = Vec::new();
+    for step in 0..400 {
+        // Key 0 is never deleted, and the others often are.
+        let name = if step % 2 == 0 { 0 } else { step % 7 };
+        if name != 0 && step % 11 < 4 {
+            world.delete(&name.to_string());
+        } else {
+            world.put(&name.to_string(), plain(&step.to_string()));
+        }
+        states.push(world.state.snapshot());
+        // One half of the index is built by loading, the other by applying.
+        if step == 200 {
+            world.store.flush().unwrap();
+            drop(world);
+            world = World::open(folder.path()).0;
+        }
+    }
+    world.run(Command::Compact { revision: FLOOR });
+    let latest = world.state.snapshot();
+    // Apply is ahead of what readers see.
+    world.delete("0");
+    let cache = WatchCache::new(latest.clone(), Arc::new(world.store), Arc::new(TestKeyring));
+    let key = |name: u8| Bytes::from(format!("/registry/core/secrets/default/{name}"));
+    let reads = [
+        (KeyRange::ALL, usize::MAX),
+        (KeyRange::ALL, 0),
+        (KeyRange::one(key(3)), 1),
+        (KeyRange::etcd(key(1), key(6)), 2),
+        (KeyRange::etcd(key(6), key(1)), 2),
+    ];
+    for state in states.iter().filter(|state| (FLOOR..latest.revision()).contains(&state.revision())) {
+        for (keys, limit) in &reads {
+            let read = PastRead { revision: state.revision(), keys: keys.clone(), limit: *limit };
+            let past = cache.read_past(&read).await.unwrap();
+            let values = |of: &Snapshot| of.between(keys).take(*limit).map(|entry| entry.bytes()).collect::<Vec<_>>();
+            assert_eq!(values(&past.snapshot), values(state), "{read:?}");
+            assert_eq!(past.count, Some(state.between(keys).count()), "{read:?}");
+            if *limit < usize::MAX {
+                assert!(
+                    Arc::ptr_eq(past.snapshot.get(&key(0)).unwrap(), latest.get(&key(0)).unwrap()),
+                    "{read:?} loads too much"
+                );
+            }
+        }
+    }
 }

@@ -5,7 +5,8 @@ use std::time::Instant;
 use api_proto::etcd::etcdserverpb as pb;
 use pb::alarm_request::AlarmAction;
 use pb::downgrade_request::DowngradeAction;
-use raft_state::store::{RefusalReason, StoreStatus, WriteRefusal};
+use raft_state::store::memory_budget::MemoryUsage;
+use raft_state::store::{PastRead, RefusalReason, StoreStatus, WriteRefusal};
 use raft_state::{KeyRange, Snapshot};
 
 use crate::messages::signed;
@@ -13,25 +14,27 @@ use crate::status::{Code, Status};
 use crate::{API_VERSION, CLUSTER_VERSION, EtcdApi};
 
 /// The alarm that is raised while writes are refused. This member reports it, also for another member's disk.
-fn alarms(status: &StoreStatus) -> Vec<pb::AlarmMember> {
+fn alarms(status: &StoreStatus, memory: Option<MemoryUsage>) -> Vec<pb::AlarmMember> {
     let kind = |refusal: &WriteRefusal| match refusal.reason {
         RefusalReason::NoSpace => pb::AlarmType::Nospace,
         RefusalReason::Diverged => pb::AlarmType::Corrupt,
     };
-    let raised = status.refusal.iter();
-    raised.map(|refusal| pb::AlarmMember { member_id: status.id, alarm: kind(refusal).into() }).collect()
+    let full = memory.is_some_and(MemoryUsage::is_full).then_some(pb::AlarmType::Nospace);
+    let raised = status.refusal.as_ref().map(kind).or(full);
+    raised.into_iter().map(|alarm| pb::AlarmMember { member_id: status.id, alarm: alarm.into() }).collect()
 }
 
 impl EtcdApi {
     pub(crate) fn status(&self) -> pb::StatusResponse {
         let status = self.store_status().borrow().clone();
         let size = signed(self.member.disk_bytes());
+        let memory = self.store.memory_usage();
         let mut errors = match status.leader {
             Some(_) => Vec::new(),
             None => vec![Status::NO_LEADER.message.into_owned()],
         };
         // etcd's text of an alarm, with its trailing blank.
-        let raised = alarms(&status).into_iter();
+        let raised = alarms(&status, memory).into_iter();
         errors
             .extend(raised.map(|alarm| format!("memberID:{} alarm:{} ", alarm.member_id, alarm.alarm().as_str_name())));
         pb::StatusResponse {
@@ -47,7 +50,7 @@ impl EtcdApi {
             db_size_in_use: size,
             is_learner: status.members.iter().any(|member| member.id == status.id && !member.voter),
             storage_version: CLUSTER_VERSION.to_owned(),
-            db_size_quota: 0,
+            db_size_quota: memory.map_or(0, |memory| signed(memory.budget_bytes)),
             downgrade_info: Some(pb::DowngradeInfo::default()),
         }
     }
@@ -71,7 +74,7 @@ impl EtcdApi {
             Ok(revision) => revision,
         };
         let compacted = latest.compacted();
-        let state = self.state_at(latest, revision, deadline).await?;
+        let state = self.state_at(&latest, PastRead::of(KeyRange::ALL, revision), deadline).await?.snapshot;
         Ok(pb::HashKvResponse {
             header: Some(self.header(current)),
             hash: keyspace_hash(state).await?,
@@ -84,7 +87,8 @@ impl EtcdApi {
     pub(crate) fn alarm(&self, request: &pb::AlarmRequest) -> Result<pb::AlarmResponse, Status> {
         match request.action() {
             AlarmAction::Get => {
-                let alarms = alarms(&self.store_status().borrow());
+                let memory = self.store.memory_usage();
+                let alarms = alarms(&self.store_status().borrow(), memory);
                 Ok(pb::AlarmResponse { header: Some(self.current_header()), alarms })
             }
             AlarmAction::Deactivate => {
@@ -156,7 +160,7 @@ mod tests {
         let check = |reason: RefusalReason, alarm: &str, code: Code, text: &str| {
             let refusal = WriteRefusal { reason, message: "why".to_owned() };
             let status = StoreStatus { id: 7, refusal: Some(refusal.clone()), ..StoreStatus::default() };
-            let raised = alarms(&status);
+            let raised = alarms(&status, None);
             assert!(raised.len() == 1 && raised[0].member_id == 7, "{raised:?}");
             assert_eq!(raised[0].alarm().as_str_name(), alarm);
             let status = Status::from(ProposeError::NotApplied(Rejection::ReadOnly(refusal)));
@@ -164,6 +168,8 @@ mod tests {
         };
         check(RefusalReason::NoSpace, "NOSPACE", Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded");
         check(RefusalReason::Diverged, "CORRUPT", Code::DataLoss, "etcdserver: corrupt cluster");
-        assert!(alarms(&StoreStatus::default()).is_empty());
+        let using = |used_bytes| alarms(&StoreStatus::default(), Some(MemoryUsage { used_bytes, budget_bytes: 10 }));
+        assert!(using(9).is_empty());
+        assert_eq!(using(10)[0].alarm(), pb::AlarmType::Nospace);
     }
 }

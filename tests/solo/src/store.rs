@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use raft_state::history::{History, StoredChange};
+use raft_state::history::{History, StoredChange, StoredVersion, walk_back};
 use raft_state::object_history::{HistoryTable, Rows};
 use raft_state::store::{
-    BoxFuture, Cursor, LeaseTime, ProposeError, ReadError, ReadLevel, Store, StoreStatus, WatchError,
+    BoxFuture, Cursor, LeaseTime, PastRead, PastState, ProposeError, ReadError, ReadLevel, Store, StoreStatus,
+    WatchError,
 };
 use raft_state::{
     Command, CommandId, Keyring, Outcome, Revision, RevisionKey, SequencedCommand, Snapshot, State, StateDelta,
@@ -42,6 +43,11 @@ impl HistoryTable for Versions {
 }
 
 impl History for Versions {
+    fn versions_at(&self, later: Vec<RevisionKey>, revision: Revision) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
+        let versions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        Box::pin(std::future::ready(walk_back(&later, revision, |at| versions.get(&at).cloned())))
+    }
+
     fn after(&self, after: Revision, max: usize) -> BoxFuture<'_, Vec<StoredChange>> {
         let versions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let from = RevisionKey { revision: after + 1, sub: 0 };
@@ -139,6 +145,13 @@ impl Store for Solo {
                 ReadLevel::Exact(revision) => self.watch_cache.at(revision).await,
                 _ => Ok(self.watch_cache.snapshot()),
             }
+        })
+    }
+
+    fn read_past(&self, read: PastRead, deadline: Instant) -> BoxFuture<'_, Result<PastState, ReadError>> {
+        Box::pin(async move {
+            self.read(ReadLevel::AtLeast(read.revision), deadline).await?;
+            self.watch_cache.read_past(&read).await
         })
     }
 

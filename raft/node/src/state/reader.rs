@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
-use raft_state::history::{History, StoredChange};
+use raft_state::history::{History, StoredChange, StoredVersion};
 use raft_state::object_history::HistoryTable;
-use raft_state::store::{BoxFuture, Cursor, ReadError, WatchError};
-use raft_state::{Keyring, Revision, Snapshot, WatchCache};
+use raft_state::store::{BoxFuture, Cursor, PastRead, PastState, ReadError, WatchError};
+use raft_state::{Keyring, Revision, RevisionKey, Snapshot, WatchCache};
 use tokio::sync::Notify;
 
 use crate::environment::state_storage::StateStorage;
@@ -28,6 +28,11 @@ pub(crate) type ExpiredHistory = Arc<Mutex<Option<(Revision, i64)>>>;
 struct ClosableHistory(RwLock<Option<Arc<dyn StateStorage>>>);
 
 impl History for ClosableHistory {
+    fn versions_at(&self, later: Vec<RevisionKey>, revision: Revision) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
+        let storage = self.0.read().clone();
+        Box::pin(async move { storage?.versions_at(later, revision).await })
+    }
+
     fn after(&self, after: Revision, max: usize) -> BoxFuture<'_, Vec<StoredChange>> {
         let storage = self.0.read().clone();
         Box::pin(async move {
@@ -60,6 +65,11 @@ impl StateReader {
     /// The snapshot at a revision that is not compacted.
     pub(crate) async fn snapshot_at(&self, revision: Revision) -> Result<Snapshot, ReadError> {
         self.watch_cache.at(revision).await
+    }
+
+    /// Reads at a revision that is applied and not compacted.
+    pub(crate) async fn read_past(&self, read: &PastRead) -> Result<PastState, ReadError> {
+        self.watch_cache.read_past(read).await
     }
 
     pub(crate) fn watch(&self, prefix: &[u8], after: Revision) -> Result<Box<dyn Cursor>, WatchError> {

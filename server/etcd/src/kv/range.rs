@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use api_proto::etcd::etcdserverpb as pb;
-use raft_state::store::{ReadError, ReadLevel};
+use raft_state::store::{PastRead, PastState, ReadError};
+use raft_state::txn::{Bounds, RangeRead, RangeResult, Sort};
 use raft_state::{Revision, Snapshot};
 
 use super::{requests, responses, validation};
@@ -23,10 +24,7 @@ impl EtcdApi {
         let read = requests::range(&request);
         let latest = self.latest_for(read.revision, request.serializable, deadline).await?;
         let current = latest.revision();
-        let found = match read.revision {
-            None => read.read(&latest),
-            Some(revision) => read.read(&self.state_at(latest, revision, deadline).await?),
-        };
+        let found = self.read_range(&read, &latest, deadline).await?;
         Ok(responses::range(found, &request, self.header(current)))
     }
 
@@ -47,16 +45,37 @@ impl EtcdApi {
         Ok(confirmed.unwrap_or(latest))
     }
 
-    /// The state at a revision.
+    /// Reads a range at its revision. Of an old revision it loads only the values that decide the result.
+    pub(super) async fn read_range(
+        &self,
+        read: &RangeRead,
+        latest: &Snapshot,
+        deadline: Instant,
+    ) -> Result<RangeResult, Status> {
+        let Some(revision) = read.revision else { return Ok(read.read(latest)) };
+        let mut past = PastRead::of(read.keys.clone(), revision);
+        if read.count_only {
+            past.limit = 0;
+        } else if read.limit > 0 && read.sort == Sort::default() && read.bounds == Bounds::default() {
+            // One more key tells whether there are more.
+            past.limit = usize::try_from(read.limit).unwrap_or(usize::MAX).saturating_add(1);
+        }
+        let state = self.state_at(latest, past, deadline).await?;
+        let found = read.read(&state.snapshot);
+        Ok(RangeResult { count: state.count.map_or(found.count, |count| count as u64), ..found })
+    }
+
+    /// A part of the state at a revision.
     ///
     /// # Errors
     /// When the revision is compacted, or after that of `latest`.
     pub(crate) async fn state_at(
         &self,
-        latest: Snapshot,
-        revision: Revision,
+        latest: &Snapshot,
+        read: PastRead,
         deadline: Instant,
-    ) -> Result<Snapshot, Status> {
+    ) -> Result<PastState, Status> {
+        let revision = read.revision;
         if revision > latest.revision() {
             return Err(Status::FUTURE_REVISION);
         }
@@ -64,10 +83,10 @@ impl EtcdApi {
             return Err(Status::COMPACTED);
         }
         if revision == latest.revision() {
-            return Ok(latest);
+            return Ok(PastState { snapshot: latest.clone(), count: None });
         }
-        match self.store.read(ReadLevel::Exact(revision), deadline).await {
-            Ok(snapshot) => Ok(snapshot),
+        match self.store.read_past(read, deadline).await {
+            Ok(state) => Ok(state),
             // It was compacted meanwhile.
             Err(ReadError::Compacted { .. }) => Err(Status::COMPACTED),
             Err(error) => Err(error.into()),

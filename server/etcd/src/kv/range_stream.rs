@@ -37,10 +37,7 @@ impl EtcdApi {
         }
         let latest = self.latest_for(read.revision, request.serializable, deadline).await?;
         let header = self.header(latest.revision());
-        let found = match read.revision {
-            None => read.read(&latest),
-            Some(revision) => read.read(&self.state_at(latest, revision, deadline).await?),
-        };
+        let found = self.read_range(&read, &latest, deadline).await?;
         Ok(Box::new(RangeFrameStream {
             entries: found.entries.into_iter(),
             last: Some(pb::RangeResponse {

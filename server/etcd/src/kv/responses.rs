@@ -1,6 +1,5 @@
 //! Responses of the KV service, from the results of the store.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -10,7 +9,7 @@ use pb::range_request::SortTarget;
 use pb::request_op::Request;
 use pb::response_op::Response;
 use raft_state::txn::{OpResponse, RangeResult, TxnResult};
-use raft_state::{Entry, Revision, Snapshot};
+use raft_state::{Entry, Revision};
 
 use super::{AppliedTxn, requests};
 use crate::EtcdApi;
@@ -55,32 +54,24 @@ impl EtcdApi {
     pub(super) async fn txn_response(
         &self,
         request: &pb::TxnRequest,
-        applied: AppliedTxn,
+        mut applied: AppliedTxn,
         deadline: Instant,
     ) -> Result<pb::TxnResponse, Status> {
-        let mut past = BTreeMap::new();
-        for revision in past_revisions(&applied.result) {
-            if let std::collections::btree_map::Entry::Vacant(place) = past.entry(revision) {
-                place.insert(self.state_at(self.store.snapshot(), revision, deadline).await?);
+        let mut responses: Vec<_> = applied.result.responses.iter_mut().collect();
+        while let Some(response) = responses.pop() {
+            match response {
+                OpResponse::PastRange(read) => {
+                    *response = OpResponse::Range(self.read_range(read, &self.store.snapshot(), deadline).await?)
+                }
+                OpResponse::Txn(within) => responses.extend(&mut within.responses),
+                _ => {}
             }
         }
         let before = applied.revision - u64::from(is_write(&applied.result));
-        let mut builder = TxnResponseBuilder { past, before, has_written: false };
+        let mut builder = TxnResponseBuilder { before, has_written: false };
         let response = builder.txn(request, applied.result)?;
         Ok(pb::TxnResponse { header: Some(self.header(applied.revision)), ..response })
     }
-}
-
-fn past_revisions(result: &TxnResult) -> Vec<Revision> {
-    let mut revisions = Vec::new();
-    for result in &result.responses {
-        match result {
-            OpResponse::PastRange(read) => revisions.extend(read.revision),
-            OpResponse::Txn(within) => revisions.extend(past_revisions(within)),
-            _ => {}
-        }
-    }
-    revisions
 }
 
 /// Whether it changed anything, and so has a revision of its own.
@@ -95,7 +86,6 @@ fn is_write(result: &TxnResult) -> bool {
 
 /// Builds the responses of a transaction's operations, with the revisions that etcd gives them.
 struct TxnResponseBuilder {
-    past: BTreeMap<Revision, Snapshot>,
     /// The revision before the transaction.
     before: Revision,
     has_written: bool,
@@ -116,10 +106,6 @@ impl TxnResponseBuilder {
         let response = match (op.request.as_ref(), result) {
             (Some(Request::RequestRange(request)), OpResponse::Range(found)) => {
                 Response::ResponseRange(range(found, request, self.header()))
-            }
-            (Some(Request::RequestRange(request)), OpResponse::PastRange(read)) => {
-                let state = read.revision.and_then(|revision| self.past.get(&revision)).ok_or(Status::COMPACTED)?;
-                Response::ResponseRange(range(read.read(state), request, self.header()))
             }
             (Some(Request::RequestPut(_)), OpResponse::Put(previous)) => {
                 self.has_written = true;

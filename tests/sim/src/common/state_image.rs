@@ -102,6 +102,11 @@ impl StateImage {
         (state.finish_load(self.scalars) && state.load_history(&mut self.history.clone()).is_ok()).then_some(state)
     }
 
+    /// A stored version.
+    pub fn version(&self, at: RevisionKey) -> Option<VersionRecord> {
+        self.records.get(&at).cloned()
+    }
+
     /// Versions after a revision, for readers of old revisions.
     pub fn page(&self, after: Revision, max: usize) -> Vec<StoredChange> {
         let mut page = Vec::new();

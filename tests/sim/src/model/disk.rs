@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use raft_state::Revision;
-use raft_state::history::{History, StoredChange};
+use raft_state::history::{History, StoredChange, StoredVersion, walk_back};
 use raft_state::object_history::{HistoryTable, Rows};
 use raft_state::store::BoxFuture;
+use raft_state::{Revision, RevisionKey};
 
 use super::raft::entry::{Config, MemberId};
 use super::raft::log::Log;
@@ -34,6 +34,13 @@ impl StateFiles {
 }
 
 impl History for StateFiles {
+    fn versions_at(&self, later: Vec<RevisionKey>, revision: Revision) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
+        Box::pin(async move {
+            self.clock.sleep(200).await;
+            self.with(|checkpoint| walk_back(&later, revision, |at| checkpoint.state.version(at)))
+        })
+    }
+
     fn after(&self, after: Revision, max: usize) -> BoxFuture<'_, Vec<StoredChange>> {
         Box::pin(async move {
             // Apply and compaction go on while a page is read, and while it is returned.

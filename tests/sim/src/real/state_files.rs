@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use planted_bugs::planted;
 use raft_log::{Error, LastApplied, OnUnreadable, VerifiedCheckpoint};
 use raft_node::environment::StateStorage;
-use raft_state::history::{History, StoredChange};
+use raft_state::history::{History, StoredChange, StoredVersion, walk_back};
 use raft_state::object_history::{HistoryTable, Rows};
 use raft_state::store::BoxFuture;
-use raft_state::{Keyring, Revision, State, StateDelta};
+use raft_state::{Keyring, Revision, RevisionKey, State, StateDelta};
 
 use super::crash_point::{CrashPoint, CrashPoints};
 use crate::common::clock::Clock;
@@ -108,6 +108,13 @@ impl StateFiles {
 }
 
 impl History for StateFiles {
+    fn versions_at(&self, later: Vec<RevisionKey>, revision: Revision) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
+        Box::pin(async move {
+            self.clock.sleep(200).await;
+            walk_back(&later, revision, |at| lock(&self.written).image.version(at))
+        })
+    }
+
     fn after(&self, after: Revision, max: usize) -> BoxFuture<'_, Vec<StoredChange>> {
         Box::pin(async move {
             // Apply and compaction go on while a page is read, and while it is returned.
