@@ -20,7 +20,7 @@ const COMMAND_LIMIT: Duration = Duration::from_secs(15);
 /// The nemesis.
 pub static NEMESIS: Nemesis = Nemesis {
     name: "demote",
-    text: "the leader or one other loses its vote by order (and a second with it), and gets it back",
+    text: "the leader or one other loses its vote by order (of five, a second with it), and gets it back",
     layer: Layer::Process,
     requires: Requirement::Nothing,
     lasts_ms: (500, 4000),
@@ -36,7 +36,7 @@ impl Fault for Demote {
     fn prepare<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Impact> {
         async {
             self.master = self.target.resolve(round).await.first().copied().unwrap_or(0);
-            // Of three voters one is left: any network fault may then cost the quorum.
+            // Of three voters two are left: any network fault may then cost the quorum.
             Impact { text: format!("demote {}", cluster::name(self.master)), slows: true, ..Impact::default() }
         }
         .boxed()

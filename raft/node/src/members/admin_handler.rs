@@ -137,6 +137,7 @@ impl AdminHandler {
         let address = seen.metrics.membership_config.membership().get_node(&id).cloned();
         match (kind_change::check(&seen.view, &self.policy, id, kind), address) {
             (KindChange::Already, _) => Answer::Done(String::new()),
+            (KindChange::Refused(why), _) if seen.view.is_uncertain(&self.policy) => Answer::Later(why),
             (KindChange::Refused(why), _) => Answer::Refused(why),
             (KindChange::Unknown, _) | (_, None) => self.unknown(seen, id, kind),
             (KindChange::Set(note), Some(address)) => {

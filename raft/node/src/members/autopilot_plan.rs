@@ -2,7 +2,7 @@
 //!
 //! One change at a time, and after each the cluster can go on whatever happens next:
 //! - a learner votes only when it has caught up;
-//! - the number of voters is odd, except during a change: a fourth master waits for a fifth;
+//! - the number of voters is odd: a fourth master waits for a fifth. But two that remain both vote, so that a write is on two disks;
 //! - a voter that leaves is replaced in the same change if a learner is ready;
 //! - no change is begun that the living members cannot finish: they must be a quorum of the old voters and of the new
 //!   ones;
@@ -36,6 +36,8 @@ pub(crate) struct MemberView {
     pub(crate) voter: bool,
     /// How long ago it last answered.
     pub(crate) silent: Duration,
+    /// Whether it has acknowledged nothing to this leader. It may be dead, because `silent` counts from the election.
+    pub(crate) is_unheard: bool,
     /// Entries of the log that it lacks.
     pub(crate) behind: u64,
     /// For how long it has been leaving.
@@ -87,7 +89,9 @@ pub(crate) fn target_voters(view: &ClusterView, policy: &Autopilot) -> Option<BT
     let mut target: BTreeSet<u64> = voters.difference(&leaving).copied().collect();
     let mut ready = ready.into_iter();
     target.extend(ready.by_ref().take(leaving.len()));
-    if !target.is_empty() && target.len().is_multiple_of(2) {
+    if target.len() < 3 {
+        target.extend(ready.take(3 - target.len()));
+    } else if target.len().is_multiple_of(2) {
         match ready.next() {
             Some(one_more) => drop(target.insert(one_more)),
             None => drop(target.remove(&view.voter_to_demote(&target, policy)?)),
@@ -158,7 +162,12 @@ impl ClusterView {
     }
 
     fn fresh(&self, policy: &Autopilot) -> BTreeSet<u64> {
-        self.members.keys().copied().filter(|id| self.is_fresh(*id, policy)).collect()
+        self.members.keys().copied().filter(|id| self.is_fresh(*id, policy) && !self.members[id].is_unheard).collect()
+    }
+
+    /// Whether it is too soon after the election to tell if a voter is alive.
+    pub(crate) fn is_uncertain(&self, policy: &Autopilot) -> bool {
+        self.members.values().any(|seen| seen.voter && seen.is_unheard && seen.silent < policy.fresh)
     }
 
     /// Whether the living members can commit a change from these voters to those.
@@ -203,7 +212,7 @@ mod tests {
     use super::*;
 
     /// `1* 2 3- 4? 5!`: 1 leads, 2 votes, 3 votes and is dead, 4 is a learner that has caught up, 5 one that has not.
-    /// `=kind` and `@name` may follow an id.
+    /// `~` (not heard since the election), `=kind` and `@name` may follow an id.
     fn view(text: &str) -> ClusterView {
         let mut view = ClusterView::default();
         for word in text.split_whitespace() {
@@ -225,6 +234,7 @@ mod tests {
                 voter: !word.contains(['?', '!']),
                 silent: if word.contains('-') { Duration::from_secs(60) } else { Duration::from_millis(20) },
                 behind: if word.contains('!') { 5000 } else { 0 },
+                is_unheard: word.contains('~'),
                 leaving: Duration::ZERO,
             };
             view.members.insert(id, seen);
@@ -276,7 +286,15 @@ mod tests {
     #[test]
     fn a_leaving_voter_is_replaced_or_another_is_dropped_with_it() {
         check("a learner replaces it", "1* 2 3=l 4?", voters(&[1, 2, 4]));
-        check("no learner: three become one", "1* 2 3=l", voters(&[1]));
+        check("no learner: both others vote", "1* 2 3=l", voters(&[1, 2]));
+        check("the same for a dead one", "1* 2 3-=l", voters(&[1, 2]));
+        check("and for a demoted one", "1* 2 3=s", voters(&[1, 2]));
+        check("while its replacement catches up", "1* 2 3-=l 4!", voters(&[1, 2]));
+        check("not while one of the two is dead", "1* 2- 3=l", None);
+        check("or may be", "1* 2~ 3=l", None);
+        check("one of two is replaced", "1* 2=l 3?", voters(&[1, 3]));
+        check("one of two leaves", "1* 2=l", voters(&[1]));
+        check("the only voter leaves two masters", "1*=l 2? 3?", voters(&[2, 3]));
         check("five become three", "1* 2 3 4 5=l", voters(&[1, 2, 3]));
         check("the dead one is dropped with it", "1* 2- 3 4 5=l", voters(&[1, 3, 4]));
         check("demoted, with a learner", "1* 2=s 3 4?", voters(&[1, 3, 4]));
@@ -313,6 +331,7 @@ mod tests {
         check("one less", "1* 2 3 4", voters(&[1, 2, 3]));
         check("the dead one", "1* 2- 3 4", voters(&[1, 3, 4]));
         check("two voters stay", "1* 2", None);
+        check("until a third joins", "1* 2 3?", voters(&[1, 2, 3]));
     }
 
     /// From every small view the changes come to an end, and the living members can commit each of them.
@@ -339,7 +358,9 @@ mod tests {
                 None => return,
                 Some(PlannedChange::SetVoters(target)) => {
                     assert!(now.can_commit(&now.voters(), &target, policy), "{start}: {target:?}");
-                    assert!(!target.len().is_multiple_of(2), "{start}: {target:?} is even");
+                    assert!(target.len() == 2 || !target.len().is_multiple_of(2), "{start}: {target:?} is even");
+                    let staying = now.voters().into_iter().filter(|id| !now.should_leave(*id, policy));
+                    assert!(target.len() >= staying.count().min(2), "{start}: {target:?} leaves one copy");
                     for (id, seen) in &mut now.members {
                         seen.voter = target.contains(id);
                     }

@@ -61,7 +61,7 @@ fn refusal(view: &ClusterView, policy: &Autopilot, name: &str) -> String {
     }
     let fresh = voters.iter().filter(|id| view.is_fresh(**id, policy)).count();
     format!(
-        "{fresh} of {} voters answer, too few to go on without {name}: start the others again or add masters (trireme cluster add) first",
+        "{fresh} of {} voters answer, too few to go on without {name}: start or remove the others, or add masters (trireme cluster add) first",
         voters.len()
     )
 }
@@ -128,6 +128,7 @@ mod tests {
         check(&one, 1, MemberKind::Leaving, "the only voter");
         let few_alive = view(&[1, 2], &[3, 4, 5], &[]);
         check(&few_alive, 2, MemberKind::Leaving, "2 of 5 voters answer");
+        check(&view(&[1, 2], &[3], &[]), 2, MemberKind::Leaving, "2 of 3 voters answer");
         check(&view(&[1, 2], &[3], &[]), 3, MemberKind::Leaving, "done");
     }
 }

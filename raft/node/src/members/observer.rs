@@ -68,6 +68,7 @@ impl ClusterObserver {
                 kind: address.kind,
                 voter: voters.contains(id),
                 silent: silent_for(&metrics, *id, memory.leading_since),
+                is_unheard: matched_entries(&metrics, *id) == 0,
                 behind: missing_entries(&metrics, *id),
                 leaving,
             };

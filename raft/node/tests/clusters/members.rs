@@ -266,9 +266,8 @@ async fn unsafe_requests_are_refused_with_advice() {
     cluster.join(MemberKind::Master).await;
     cluster.join(MemberKind::Master).await;
     votes(&node, 1..=3).await;
-    // A second voter is demoted with it, and promoted with it again.
     node.demote(3, deadline()).await.expect("a demotion");
-    votes(&node, [1]).await;
+    votes(&node, [1, 2]).await;
     node.promote(3, deadline()).await.expect("a promotion");
     votes(&node, 1..=3).await;
 }
@@ -414,4 +413,21 @@ async fn a_recovered_survivor_is_separate_from_the_old_cluster() {
     assert_eq!(id, 4);
     cluster.join(MemberKind::Master).await;
     votes(&node, [2, 4, 5]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_removal_from_three_a_write_needs_both_others() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.create_one(3).await;
+    cluster.kill(3).await;
+    cluster.node(1).remove(3, deadline()).await.expect("a removal");
+    let leader = cluster.leader().await;
+    let node = cluster.node(leader).clone();
+    votes(&node, [1, 2]).await;
+    let follower = 3 - leader;
+    cluster.kill(follower).await;
+    assert!(create(&node, "alone", Instant::now() + Duration::from_millis(500)).await.is_err());
+    cluster.start_one(follower).await;
+    cluster.join(MemberKind::Master).await;
+    votes(&node, [1, 2, 4]).await;
 }
