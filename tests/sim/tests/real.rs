@@ -12,6 +12,8 @@ use tests_sim::sweep::world_kind::WorldKind;
 const WORLDS: u64 = 250;
 /// Worlds with each script.
 const SCRIPTED: u64 = 50;
+/// Worlds under lasting conditions: always the same few, for each is long.
+const LASTING: u64 = 8;
 const FOR: Duration = Duration::from_secs(20);
 
 fn real() -> WorldKind<'static> {
@@ -45,6 +47,15 @@ fn real_worlds_survive_late_answers() {
 #[test]
 fn real_worlds_survive_partitions_while_a_follower_is_spare() {
     survive("spare-follower");
+}
+
+#[test]
+fn real_worlds_make_progress_under_lasting_conditions() {
+    let overrides = &PlanOverrides { script: Some("lasting".to_owned()), ..PlanOverrides::default() };
+    for seed in 1..=LASTING {
+        let findings = real().run(seed, overrides, None, 0).findings;
+        assert!(findings.is_empty(), "replay it: ./x sim --shipped --script lasting {seed}\n{findings:?}");
+    }
 }
 
 fn survive(script: &str) {

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,6 +29,7 @@ pub struct LogWriter {
 struct PendingWrites {
     done: Mutex<VecDeque<Option<Done>>>,
     fresh: Notify,
+    on_sync: OnceLock<OnSync>,
 }
 
 fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -64,11 +65,15 @@ async fn sync(disk: SharedDisk, pending: Arc<PendingWrites>) {
         if count == 0 {
             continue;
         }
+        let begun = tokio::time::Instant::now();
         tokio::time::sleep(Duration::from_micros(took_us)).await;
         while lock(&disk).hangs {
             tokio::time::sleep(HANG_POLL).await;
         }
         lock(&disk).sync(count);
+        if let Some(callback) = pending.on_sync.get() {
+            callback(begun.elapsed());
+        }
         let done: Vec<Option<Done>> = lock(&pending.done).drain(..count).collect();
         for done in done.into_iter().flatten() {
             done(Ok(()));
@@ -78,7 +83,9 @@ async fn sync(disk: SharedDisk, pending: Arc<PendingWrites>) {
 }
 
 impl environment::LogWriter for LogWriter {
-    fn on_sync(&self, _told: OnSync) {}
+    fn on_sync(&self, callback: OnSync) {
+        let _ = self.pending.on_sync.set(callback);
+    }
 
     fn read(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
         let mut records = Vec::new();

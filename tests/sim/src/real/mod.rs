@@ -10,6 +10,7 @@ pub mod crash_point;
 pub mod disk;
 pub mod environment;
 pub mod faults;
+pub mod lasting;
 pub mod log_writer;
 pub mod machine;
 pub mod network;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use raft_node::{Autopilot, Compaction, Limits, Timing};
 
+use super::lasting::Conditions;
 use super::settings::Settings;
 use super::{faults, scripts};
 use crate::common::fault::ScheduledFault;
@@ -23,6 +24,8 @@ pub struct Plan {
     pub workloads: Vec<(usize, u64)>,
     /// When faults and workloads end, microseconds.
     pub length_us: u64,
+    /// Progress under these conditions is checked before faults and workloads begin.
+    pub lasting: Option<Conditions>,
 }
 
 impl Plan {
@@ -64,7 +67,7 @@ impl Plan {
             drift_ppm: if rng.permille(300) { rng.between(0, 100_000) } else { 0 },
         };
         let workloads = workloads::draw(&mut rng.fork(1), |_| true);
-        let mut plan = Self { settings, faults: Vec::new(), workloads, length_us };
+        let mut plan = Self { settings, faults: Vec::new(), workloads, length_us, lasting: None };
         plan.draw_faults(&mut rng.fork(2));
         let mut script_rng = rng.fork(3);
         let script = scripts::ALL.iter().find(|script| match &overrides.script {

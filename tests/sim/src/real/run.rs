@@ -8,9 +8,15 @@ use crate::workloads;
 
 /// Runs a plan.
 pub fn run(plan: Plan) -> WorldResult {
-    let Plan { settings, faults, workloads, length_us } = plan;
+    let Plan { settings, faults, workloads, length_us, lasting } = plan;
     let mut world = World::new(settings, workloads::need_managers(&workloads));
-    for fault in faults {
+    if let Some(conditions) = lasting {
+        conditions.check_progress(&mut world);
+    }
+    let start_us = world.now_us();
+    let length_us = start_us + length_us;
+    for mut fault in faults {
+        fault.at_us += start_us;
         world.schedule_fault(&faults::ALL[fault.kind], fault, length_us);
     }
     simulate(world, settings.seed, &workloads, length_us)

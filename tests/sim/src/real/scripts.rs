@@ -1,7 +1,7 @@
 //! Scripts: faults in an order to which independent ones combine too seldom. One row each in [`ALL`].
 
-use super::faults;
 use super::plan::Plan;
+use super::{faults, lasting};
 use crate::common::fault::ScheduledFault;
 use crate::common::rng::Rng;
 use crate::workloads;
@@ -21,6 +21,8 @@ pub static ALL: &[Script] = &[
     Script { name: "kill-in-install", chance_permille: 150, draw: kill_in_install },
     Script { name: "late-answers", chance_permille: 30, draw: late_answers },
     Script { name: "spare-follower", chance_permille: 30, draw: spare_follower },
+    // Its worlds are ten times as long as others, so it runs only when it is named.
+    Script { name: "lasting", chance_permille: 0, draw: lasting::draw },
 ];
 
 /// One member is down until it needs a snapshot, is killed while it installs it, and leads when members join that need one.

@@ -5,6 +5,7 @@
 //! breaks, neither side knows what has arrived. Calls may be duplicated where the protocol tolerates it, and overtake
 //! each other.
 
+mod bandwidth;
 mod body;
 mod calls;
 
@@ -17,6 +18,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::Status;
 
+use self::bandwidth::{Bandwidth, PART_BYTES};
 use crate::common::link::LinkConditions;
 use crate::common::rng::Rng;
 use crate::common::tasks::ProcessId;
@@ -122,6 +124,8 @@ struct Connections {
     now_us: u64,
     rng: Rng,
     links: LinkConditions,
+    /// `None` for links without a limit.
+    bandwidth: Option<Bandwidth>,
     streams: BTreeMap<u64, Stream>,
     next_stream: u64,
     order: u64,
@@ -151,6 +155,7 @@ impl Network {
             now_us: 0,
             rng,
             links,
+            bandwidth: None,
             streams: BTreeMap::new(),
             next_stream: 1,
             order: 0,
@@ -210,6 +215,11 @@ impl Network {
     /// Sets the conditions of all links.
     pub fn set_links(&self, links: LinkConditions) {
         self.lock().links = links;
+    }
+
+    /// Limits each link in each direction.
+    pub fn limit_bandwidth(&self, mbit_per_s: u64) {
+        self.lock().bandwidth = Some(Bandwidth::new(mbit_per_s));
     }
 
     /// Cuts the link from one machine to another, in this direction, until all links are restored.
@@ -391,7 +401,13 @@ impl Connections {
     }
 
     /// Sends a frame: decides whether and when it arrives.
-    fn send(&mut self, number: u64, direction: Direction, frame: Frame) {
+    fn send(&mut self, number: u64, direction: Direction, mut frame: Frame) {
+        while let Frame::Body(_, BodyPart::Data(data)) = &mut frame
+            && self.bandwidth.is_some()
+            && data.len() > PART_BYTES
+        {
+            self.send(number, direction, Frame::Body(direction, BodyPart::Data(data.split_to(PART_BYTES))));
+        }
         let Some(stream) = self.streams.get(&number) else { return };
         let (sender, receiver) = match direction {
             Direction::ToServer => (stream.client, stream.server),
@@ -429,11 +445,23 @@ impl Connections {
             // The handshake.
             at_us += 2 * self.rng.between(low, high);
         }
-        if self.rng.permille(self.links.loss_permille) {
+        // Frames of one connection keep their order; with reordering, only those of one stream do.
+        let mut sequence = lane as u64;
+        let mut can_be_lost = true;
+        if let Some(bandwidth) = &mut self.bandwidth {
+            let (_, bytes) = frame.summary();
+            // Each side opens its own connections.
+            sequence = 2 * sequence + u64::from(direction == Direction::ToClient);
+            at_us += bandwidth.send((link.0, link.1, sequence), bytes, self.now_us, low + high);
+            // Headers and trailers share a packet with the data.
+            can_be_lost = bytes > 0;
+        }
+        if can_be_lost && self.rng.permille(self.links.loss_permille) {
             at_us += RESEND_US;
         }
-        // Frames of one connection keep their order; with reordering, only those of one stream do.
-        let sequence = if self.links.reorders { 1000 + number } else { lane as u64 };
+        if self.links.reorders {
+            sequence = 1000 + number;
+        }
         let last = self.last_us.entry((link.0, link.1, sequence)).or_insert(0);
         at_us = at_us.max(*last);
         *last = at_us;
