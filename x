@@ -197,7 +197,7 @@ cmd_release() { ## release [x86_64] [aarch64]: static binaries, Debian packages,
     rustup toolchain install "$release_rust" --no-self-update --profile minimal >&2
     export RUSTUP_TOOLCHAIN=$release_rust
   fi
-  ensure_packages python3:python3 valgrind:valgrind readelf:binutils dpkg-deb:dpkg
+  ensure_packages python3:python3 readelf:binutils dpkg-deb:dpkg
   rm -rf "$out"
   mkdir -p "$out"
   { echo "commit $(git rev-parse HEAD)"; rustc --version; g++ --version | sed -n 1p; getconf GNU_LIBC_VERSION; } >"$out/BUILD"
@@ -339,7 +339,7 @@ cmd_fix() { ## fix: format, and apply what clippy can mend
   cargo fmt --all
 }
 
-cmd_bench() { ## bench failover|crash|rolling|api|history|instructions|code-order|store|node|schedule|scale|service [options]: measure, peers side by side where they can be had
+cmd_bench() { ## bench failover|crash|rolling|api|history|instructions|store|node|schedule|scale|service [options]: measure, peers side by side where they can be had
   if [ "${1:-}" = service ]; then cmd_machines bench "${@:2}"; return; fi
   if [ "${1:-}" = node ]; then build; exec tests/machines/node_bench.py "${@:2}"; fi
   build
@@ -363,9 +363,10 @@ cmd_vm() { ## vm test [one_machine|three_machines|one_node|two_nodes]: the start
   tests/machines/main.py vm "${@:2}"
 }
 
-cmd_sim() { ## sim [--shipped] SEED | --seeds N | --seconds S [--from SEED]: worlds in a simulator, --shipped with the consensus that ships; one that fails is made small and shown
-  compile --release -p tests-sim --bin sim
-  target/release/sim "$@"
+cmd_sim() { ## sim [--shipped [--script NAME]] SEED | --seeds N | --seconds S [--from SEED]: worlds in a simulator, --shipped with the consensus that ships; one that fails is made small and shown
+  # Only the dev profile has openraft's validation and debug assertions.
+  compile -p tests-sim --bin sim
+  target/debug/sim "$@"
 }
 
 cmd_sweep() { ## sweep [fields|requests|growth] [--seed S] [--one-in N] [--only TEXT]: wrong, extreme and large values in every field, parameter and header
@@ -393,12 +394,18 @@ chaos_tools() {
   (apt iproute2 faketime) || say "iproute2 and faketime could not be installed: some faults are skipped"
 }
 
-cmd_chaos() { ## chaos [nodes] [--minutes M] [--masters 3|5] [--seed S] [--workload W] [--nemesis N] [--compose]: real processes under real faults, judged
+cmd_chaos() { ## chaos [nodes|release] [--lasting ROUNDS] [--minutes M] [--masters 3|5] [--seed S] [--workload W] [--nemesis N] [--compose]: real processes under real faults, judged
   chaos_tools
   if [ "${1:-}" = nodes ]; then build; exec tests/machines/node_faults.py "${@:2}"; fi
-  build
-  compile --release -p jepsen
-  target/release/chaos "$@"
+  if [ "${1:-}" = release ] || [[ " $* " == *" --compose "* ]]; then
+    [ "$1" != release ] || shift
+    build
+    compile --release -p jepsen
+    exec target/release/chaos "$@"
+  fi
+  # Only the dev profile has openraft's validation and debug assertions.
+  compile -p trireme -p jepsen
+  TRIREME_BIN=${TRIREME_BIN:-$here/target/debug/trireme} target/debug/chaos "$@"
 }
 
 cmd_conformance() { ## conformance [api|workloads|nodes|network|beyond|FILE] [--dir D] [--kubeconfig F] [--jobs N] [--kill-leader SECONDS] [--results D]: Kubernetes' own tests against the cluster that is up

@@ -7,8 +7,8 @@ target=$architecture-unknown-linux-gnu
 binary=$PWD/target/$target/release/trireme
 TRIREME_COMMIT=$(git rev-parse HEAD)
 export TRIREME_COMMIT
-# Named by the commit, for cargo looks into neither file.
-profile=$PWD/target/static/$TRIREME_COMMIT.profdata order=$PWD/target/static/$TRIREME_COMMIT.ld
+# Named by the commit, for cargo does not look into the file.
+profile=$PWD/target/static/$TRIREME_COMMIT.profdata
 
 say() { printf 'trireme: %s\n' "$*" >&2; }
 # With --target, build scripts do not get RUSTFLAGS. The arguments are for the binary's own crate.
@@ -32,13 +32,7 @@ if [ "$architecture" = x86_64 ]; then
   [ -s "$profile" ] || record_profile
   say "compiling by the profile and with link-time optimisation, which takes longer still"
   export RUSTFLAGS="-Cprofile-use=$profile -Cembed-bitcode=yes -Clinker-plugin-lto" RUSTC_WRAPPER=$PWD/deploy/lto-wrapper.sh
-  if [ ! -s "$order" ]; then
-    compile
-    say "finding the functions that an agent and a master run (some minutes)"
-    TRIREME_BIN=$binary tests/machines/agent_profile.py "$order.agent"
-    bench code-order "$order" --agent "$order.agent"
-  fi
-  compile -Ctarget-feature=+crt-static "-Clink-arg=-T$order"
+  compile -Ctarget-feature=+crt-static
 else
   say "compiling for ARM64, which takes as long as the first build"
   # glibc's archives reach only 4,096 entries of the GOT, so Rust's code must need none. The binary has a fixed address either way.

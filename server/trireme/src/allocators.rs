@@ -1,49 +1,10 @@
 //! The two allocators: jemalloc for Rust, the C library's for RocksDB. Both are set to give back what is free.
 //! With the feature `one-allocator`, jemalloc is the C library's too.
 
-use std::alloc::{GlobalAlloc, Layout};
-
 use tikv_jemallocator::Jemalloc;
 
 #[global_allocator]
-static ALLOCATOR: Allocator = Allocator;
-
-/// jemalloc, whose `realloc` has no fast path. For small blocks, which it would move anyway, an allocation and a copy are quicker.
-struct Allocator;
-
-/// The largest size class in jemalloc's slabs, where no block grows in place.
-const SMALL_BYTES_MAX: usize = 14 << 10;
-
-#[expect(unsafe_code, reason = "an allocator")]
-// SAFETY: every block comes from jemalloc and goes back to it, with the layout that the caller vouches for.
-unsafe impl GlobalAlloc for Allocator {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        unsafe { Jemalloc.alloc(layout) }
-    }
-
-    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        unsafe { Jemalloc.alloc_zeroed(layout) }
-    }
-
-    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        unsafe { Jemalloc.dealloc(block, layout) }
-    }
-
-    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        if size > SMALL_BYTES_MAX {
-            return unsafe { Jemalloc.realloc(block, layout, size) };
-        }
-        // SAFETY: the caller vouches for the size, and both blocks hold what is copied.
-        unsafe {
-            let moved = self.alloc(Layout::from_size_align_unchecked(size, layout.align()));
-            if !moved.is_null() {
-                moved.copy_from_nonoverlapping(block, layout.size().min(size));
-                self.dealloc(block, layout);
-            }
-            moved
-        }
-    }
-}
+static ALLOCATOR: Jemalloc = Jemalloc;
 
 /// The options of jemalloc, which reads them before `main`: one arena a processor instead of four, and free memory goes back to the
 /// system after two seconds, by a thread of jemalloc's. Three sizes would have slabs of one page, and bookkeeping of 3 % for them.

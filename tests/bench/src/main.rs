@@ -3,7 +3,6 @@
 
 mod api;
 mod cluster;
-mod code_order;
 mod crash;
 mod failover;
 mod peers;
@@ -38,14 +37,11 @@ enum Benchmark {
     Instructions(api::instructions::Args),
     /// The history of objects: a write with and without it, bytes for each version, reads of a large one.
     History(api::history::Args),
-    /// Find the functions that a master runs, and write the linker script that puts them side by side.
+    /// Does nothing: a release needs no linker script.
+    #[command(hide = true)]
     CodeOrder {
-        /// The file to write.
-        #[arg(default_value = "target/code_order.ld")]
-        script: std::path::PathBuf,
-        /// The functions of an agent too, by the profile that tests/machines/agent_profile.py has written.
-        #[arg(long)]
-        agent: Option<std::path::PathBuf>,
+        #[arg(allow_hyphen_values = true)]
+        ignored: Vec<String>,
     },
     /// Put a little of each load on a binary that records a profile.
     Train,
@@ -71,7 +67,10 @@ async fn run(benchmark: Benchmark) -> anyhow::Result<()> {
         Benchmark::Rolling(args) => rolling::run(args).await,
         Benchmark::Instructions(args) => api::instructions::run(args).await,
         Benchmark::History(args) => api::history::run(args).await,
-        Benchmark::CodeOrder { script, agent } => code_order::run(&script, agent.as_deref()).await,
+        Benchmark::CodeOrder { .. } => {
+            println!("code-order has nothing to do: releases are linked without a linker script");
+            Ok(())
+        }
         Benchmark::Api(args) => api::run(args).await,
         Benchmark::Schedule(args) => cluster::schedule::run(args).await,
         Benchmark::Scale(args) => scale::run(args).await,

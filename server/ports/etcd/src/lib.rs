@@ -23,13 +23,12 @@ use raft_node::{Certificate, Revocations, Validity};
 use rustls::ServerConfig;
 use server_etcd::{Certified, EtcdApi};
 use server_wire::rewrite::authority::AuthorityRewriter;
-use server_wire::rewrite::bandwidth_ping::PingLimiter;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 use trireme_net::cork::cork;
-use trireme_net::graceful_shutdown::{self, LastAnswer, Protocol, first_bytes};
+use trireme_net::graceful_shutdown::{self, LastAnswer, first_bytes};
 use trireme_net::is_grpc;
 use trireme_pki::{CertifiedKey, tls};
 use trireme_traces::TraceSampler;
@@ -208,7 +207,7 @@ where
         .keep_alive_interval(Duration::from_secs(30));
     builder.http1().timer(TokioTimer::new()).header_read_timeout(SILENCE_MAX).max_buf_size(HEADERS_MAX as usize);
     let (stream, cork) = cork(stream, protocol);
-    let stream = TokioIo::new(PingLimiter::new(AuthorityRewriter::new(stream, &first), protocol == Protocol::Http2));
+    let stream = TokioIo::new(AuthorityRewriter::new(stream, &first));
     let connection = graceful_shutdown::serve(builder.serve_connection(stream, service).into_owned(), protocol, stop);
     ConnectionTask::new(Box::pin(cork.run(connection)), calls).await.map_err(|error| anyhow!(error))
 }

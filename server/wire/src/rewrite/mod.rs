@@ -1,8 +1,6 @@
-//! Rewrites of what clients send, made before hyper reads it: requests that it refuses and the servers of Kubernetes and etcd take,
-//! and needless pings.
+//! Rewrites of what clients send, made before hyper reads it: requests that it refuses and the servers of Kubernetes and etcd take.
 
 pub mod authority;
-pub mod bandwidth_ping;
 #[cfg(test)]
 mod chunked_reader;
 mod hpack;

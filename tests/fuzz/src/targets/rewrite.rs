@@ -4,7 +4,6 @@
 use futures::FutureExt;
 use server_wire::rewrite::HTTP2_PREFACE;
 use server_wire::rewrite::authority::AuthorityRewriter;
-use server_wire::rewrite::bandwidth_ping::PingLimiter;
 use server_wire::rewrite::long_uri::LongUriRewriter;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
@@ -17,9 +16,6 @@ const RUN: u8 = b'~';
 const RUN_BYTES: usize = 11_000;
 /// Enough for two long targets.
 const RUNS_MAX: usize = 7;
-
-/// The frame by which grpc-go measures bandwidth.
-const PING: &[u8] = &[0, 0, 8, 6, 0, 0, 0, 0, 0, 2, 4, 16, 16, 9, 14, 7, 7];
 
 fn seeds() -> Vec<Vec<u8>> {
     let frame = |kind: u8, flags: u8, payload: &[u8]| {
@@ -36,7 +32,6 @@ fn seeds() -> Vec<Vec<u8>> {
             .to_vec(),
         [&begin[..], &long, &frame(9, 0, b"~"), &frame(9, 4, b"~\x87\x41\x01x"), &frame(0, 1, b"data")].concat(),
         [&begin[..], &frame(1, 4, b"\x3f\xe1\x1f\x83\x40\x01n\x01v\x41\x09https://a"), &frame(0, 1, b"data")].concat(),
-        [&begin[..], PING, &frame(0, 0, PING), PING, &frame(1, 0, b"\x83"), PING].concat(),
         // http://a, compressed.
         [&begin[..], &frame(1, 4, b"\x83\x41\x86\x9d\x29\xae\xe3\x0c\x0f")].concat(),
     ]
@@ -69,16 +64,5 @@ fn check(input: &[u8]) -> Option<()> {
     let renamed = read(AuthorityRewriter::new(&[][..], &sent), 1 << 16);
     assert!(renamed == read(AuthorityRewriter::new(rest, first), piece_bytes));
     assert_eq!(renamed.len(), sent.len());
-
-    // The clock stands still, so a ping that is held never comes.
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
-    let _timers = runtime.enter();
-    let rationed = [1 << 16, piece_bytes].map(|piece_bytes| read(PingLimiter::new(&sent[..], true), piece_bytes));
-    for rationed in &rationed {
-        let without_ping =
-            |at: usize| sent[at..].starts_with(PING) && *rationed == [&sent[..at], &sent[at + PING.len()..]].concat();
-        assert!(*rationed == sent || (0..sent.len()).any(without_ping));
-    }
-    (moved != sent || renamed != sent || rationed[0] != sent).then_some(())
+    (moved != sent || renamed != sent).then_some(())
 }
