@@ -7,8 +7,8 @@ use api_json::{Value, json};
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use raft_state::store::{ReadError, ReadLevel};
-use raft_state::{Entry, Snapshot};
+use raft_state::store::{PastRead, PastState, ReadError, ReadLevel};
+use raft_state::{Entry, KeyRange};
 
 use crate::request::{Context, Query, list_options};
 use crate::response::list::respond;
@@ -94,15 +94,16 @@ pub(crate) async fn page(
         return Err(Status::bad_request("specifying resource version is not allowed when using continue"));
     }
     let resumed = query.continue_token.as_deref().map(ContinueToken::decode).transpose()?;
-    let snapshot = match &resumed {
-        Some(token) => at(api, context, token).await?,
-        None => read::snapshot(api, context, query, is_exact(query)).await?,
-    };
     let prefix = context.prefix();
     let after = resumed.as_ref().map(|token| token.after.as_bytes());
     let limit = if query.limit == 0 { usize::MAX } else { query.limit };
     // One more than the page tells whether there is a next one.
     let wanted = limit.saturating_add(1);
+    let PastState { snapshot, count } = match &resumed {
+        // Selectors may skip any number of objects.
+        Some(token) => at(api, context, token, if filter.is_empty() { wanted } else { usize::MAX }).await?,
+        None => PastState { snapshot: read::snapshot(api, context, query, is_exact(query)).await?, count: None },
+    };
     let stored = api.pods_by_node.candidates(&snapshot, (context.kind, filter), prefix.as_bytes(), after);
     let mut entries = match context.custom() {
         Some(version) => Box::pin(select_custom(api, version, stored, filter, wanted)).await?,
@@ -111,10 +112,10 @@ pub(crate) async fn page(
     let more = entries.len() > limit;
     entries.truncate(limit);
     let last = entries.last().map(|entry| String::from_utf8_lossy(&entry.key).into_owned()).filter(|_| more);
-    let remaining = last
-        .as_ref()
-        .filter(|_| filter.is_empty())
-        .map(|last| snapshot.range(prefix.as_bytes(), Some(last.as_bytes())).count());
+    let remaining = last.as_ref().filter(|_| filter.is_empty()).map(|last| match count {
+        Some(count) => count - entries.len(),
+        None => snapshot.range(prefix.as_bytes(), Some(last.as_bytes())).count(),
+    });
     let expires_us = resumed.as_ref().and_then(|token| token.expires_us).or(Some(api.now_us() + TOKEN_LIFETIME_US));
     let next = last.map(|after| ContinueToken { revision: snapshot.revision(), after, expires_us }.encode());
     Ok(Page { entries, revision: snapshot.revision(), next, remaining })
@@ -146,16 +147,24 @@ fn is_exact(query: &Query) -> bool {
     query.resource_version_match.as_deref().map_or(query.limit > 0, |how| how == "Exact")
 }
 
-async fn at(api: &Api, context: &Context, token: &ContinueToken) -> Result<Snapshot, Status> {
+/// The next `limit` objects of a list, at the revision of its token.
+async fn at(api: &Api, context: &Context, token: &ContinueToken, limit: usize) -> Result<PastState, Status> {
     let expired = || {
         Status::token_expired(ContinueToken { revision: NEWEST, after: token.after.clone(), expires_us: None }.encode())
     };
     if token.expires_us.is_some_and(|end_us| api.now_us() >= end_us) {
         return Err(expired());
     }
-    let level = if token.revision == NEWEST { ReadLevel::Linearizable } else { ReadLevel::Exact(token.revision) };
-    match api.store.read(level, context.deadline).await {
-        Ok(snapshot) => Ok(snapshot),
+    let read = if token.revision == NEWEST {
+        let newest = api.store.read(ReadLevel::Linearizable, context.deadline).await;
+        newest.map(|snapshot| PastState { snapshot, count: None })
+    } else {
+        let mut keys = KeyRange::prefix(context.prefix().into());
+        keys.start = keys.start.max(format!("{}\0", token.after).into());
+        api.store.read_past(PastRead { revision: token.revision, keys, limit }, context.deadline).await
+    };
+    match read {
+        Ok(state) => Ok(state),
         Err(ReadError::Compacted { .. }) => Err(expired()),
         Err(error) => Err(Status::from_read_error(&error, Some(token.revision))),
     }

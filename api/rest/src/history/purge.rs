@@ -26,11 +26,11 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
     for verb in ["history", "purge"] {
         table.check(identity, verb, Attributes { namespace: "", ..attributes(parts, true) }).await?;
     }
-    if !(api.config.all_keep_history)() {
-        return Err(Status::unavailable("not all masters are known to be at feature level 7"));
-    }
     let mut purged = 0;
     loop {
+        if !(api.config.all_keep_history)() {
+            return Err(Status::unavailable("not all masters are known to be at feature level 7"));
+        }
         let of = key.clone();
         let (revisions, count) = table.read(move |reader| oldest(reader, &of)).await?;
         if count == 0 {

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use api_kinds::Kind;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
-use raft_state::Snapshot;
-use raft_state::store::{ReadError, ReadLevel};
+use raft_state::store::{PastRead, ReadError, ReadLevel};
+use raft_state::{KeyRange, Snapshot};
 
 use crate::request::{Context, Query};
 use crate::{Api, Status};
@@ -15,7 +15,7 @@ pub(crate) async fn fresh(api: &Api, context: &Context, query: &Query) -> Result
     snapshot(api, context, query, query.resource_version_match.as_deref() == Some("Exact")).await
 }
 
-/// As [`fresh`]; with `exact` of exactly the query's revision.
+/// As [`fresh`]; with `exact` the objects under the request's prefix are of exactly the query's revision.
 pub(crate) async fn snapshot(api: &Api, context: &Context, query: &Query, exact: bool) -> Result<Snapshot, Status> {
     let level = match revision(query)? {
         None if query.is_confirmed => return Ok(api.store.snapshot()),
@@ -33,8 +33,12 @@ pub(crate) async fn snapshot(api: &Api, context: &Context, query: &Query, exact:
         Some(_) => context.deadline.min(Instant::now() + Duration::from_secs(3)),
         None => context.deadline,
     };
-    let read = tokio::time::timeout_at(deadline.into(), api.store.read(level, deadline)).await;
-    match read {
+    let read = async {
+        let ReadLevel::Exact(revision) = level else { return api.store.read(level, deadline).await };
+        let past = PastRead::of(KeyRange::prefix(context.prefix().into()), revision);
+        Ok(api.store.read_past(past, deadline).await?.snapshot)
+    };
+    match tokio::time::timeout_at(deadline.into(), read).await {
         Ok(Ok(snapshot)) if requested.is_none() && !is_defined(context.kind, &snapshot) => Err(Status::no_such_path()),
         Ok(Ok(snapshot)) => Ok(snapshot),
         Ok(Err(error)) => Err(Status::from_read_error(&error, requested)),

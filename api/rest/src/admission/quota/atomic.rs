@@ -19,6 +19,11 @@ pub(super) async fn put(
     let (context, mut turn) = (request.context, None);
     let mut charges = ledger::current(api, request, demand).await?;
     loop {
+        // The leader refuses the command with a conflict when the feature level has dropped meanwhile.
+        if !(api.config.all_know_atomic_writes)() {
+            drop(turn);
+            return Box::pin(super::two_step::put(api, request, demand, write.clone())).await;
+        }
         let command = match ordered(api, demand, &charges) {
             Some(ordered) => {
                 api.quota_queues.yield_to_update(&*api.store, &ordered).await;
