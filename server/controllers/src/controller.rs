@@ -20,6 +20,8 @@ pub struct Controller {
     pub after: fn(&View, &Key) -> Vec<(&'static Controller, Key)>,
     /// Keys to reconcile at the start of an epoch, beside those that the cached objects wake.
     pub at_start: fn(&View) -> Vec<Key>,
+    /// Whether followers measure its durations too: see [`Timers`](crate::Timers).
+    pub keeps_timers: bool,
 }
 
 impl Controller {
@@ -37,7 +39,15 @@ impl Controller {
             reconcile,
             after: |_, _| Vec::new(),
             at_start: |_| Vec::new(),
+            keeps_timers: false,
         }
+    }
+
+    /// Says that its timers go on under a new leader. What it observes and remembers must follow from the view alone, and the
+    /// deletion of an object must wake its key.
+    #[must_use]
+    pub const fn keeping_timers(self) -> Self {
+        Self { keeps_timers: true, ..self }
     }
 
     /// Says that its keys name objects of a kind.

@@ -224,6 +224,8 @@ pub enum Intent {
     },
     /// Send these one after the other, up to the first that fails.
     InOrder(Vec<Intent>),
+    /// Commit a command that changes nothing, to learn whether the store takes writes. The outcome is in [`Now::answers`].
+    ProbeStore,
     /// Read from an aggregated API. The next reconciliation finds the result in [`Now::answers`].
     Get {
         /// Path and query.

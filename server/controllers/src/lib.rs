@@ -16,6 +16,7 @@ pub mod now;
 pub mod objects;
 pub mod runner;
 mod size;
+mod timers;
 pub mod view;
 
 pub use change::Change;
@@ -25,4 +26,5 @@ pub use key::Key;
 pub use node_settings::NodeSettings;
 pub use now::{Answers, Memory, Moment, Now, Observation, Refusal};
 pub use runner::{PendingPlan, Runner};
+pub use timers::{TimerAge, Timers};
 pub use view::{Index, View};

@@ -1,8 +1,8 @@
 //! The time for controllers, by two clocks: the wall clock, which stamps objects and may jump, and the steady clock.
 //!
 //! A controller measures how long a condition lasts as those of Kubernetes do: from when this manager observed it first, by
-//! the steady clock. So a jump of the leader's or a node's wall clock does not make a condition older than it is, and a new
-//! leader begins to measure anew.
+//! the steady clock. So a jump of the leader's or a node's wall clock does not make a condition older than it is.
+//! [`Timers`](crate::Timers) carries the measurements to a new leader.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use api_json::Value;
 pub struct Moment {
     /// The wall clock, microseconds since the Unix epoch: for the timestamps of objects. It may jump.
     pub wall_us: i64,
-    /// The steady clock, which never goes back, microseconds since this manager's epoch began: for timers.
+    /// The steady clock, which never goes back, microseconds that this master has had a quorum: for timers.
     pub steady_us: i64,
 }
 
@@ -35,7 +35,8 @@ pub struct Observation {
     pub since_us: i64,
 }
 
-/// State that a controller carries from one reconciliation of a key to the next. A new leader starts without it.
+/// State that a controller carries from one reconciliation of a key to the next. A new leader starts without it, unless the
+/// controller [keeps its timers](crate::Controller::keeping_timers).
 #[derive(Clone, Debug)]
 pub struct Memory(pub(crate) Arc<dyn Any + Send + Sync>);
 
@@ -57,6 +58,9 @@ pub struct Refusal {
 /// The bodies or errors with which a plan's reads were answered, by path.
 pub type Answers = BTreeMap<String, Result<Value, String>>;
 
+/// The key in [`Answers`] of the outcome of [`Intent::ProbeStore`](crate::Intent::ProbeStore).
+pub const STORE_PROBE: &str = "store";
+
 /// The time of a reconciliation, and what the last plan for its key left behind.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Now {
@@ -64,7 +68,7 @@ pub struct Now {
     pub wall_us: i64,
     /// The steady clock, microseconds.
     pub steady_us: i64,
-    /// The observation of the last plan for this key, in this epoch.
+    /// The observation of the last plan for this key.
     pub last: Option<Observation>,
     /// What the last plan remembered.
     pub memory: Option<Memory>,

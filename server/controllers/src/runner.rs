@@ -14,6 +14,7 @@ use planted_bugs::planted_panic;
 use raft_state::{Event, Revision, Snapshot};
 
 use crate::controllers::ALL;
+use crate::timers::{self, Carried, TimerAge, Timers};
 use crate::view::{ObjectRef, id_of};
 use crate::{Answers, Change, Controller, Intent, Key, Moment, Now, Plan, Refusal, View};
 
@@ -121,7 +122,7 @@ pub struct Runner {
     /// The steady clock at the last call that told it.
     steady_us: i64,
     /// What the last plan of an item left for the next one.
-    carried: BTreeMap<Item, Now>,
+    carried: Carried,
     /// Reconciliations of each controller since the last call of [`Runner::depths`].
     reconciled: Vec<u64>,
     initial_list: InitialList,
@@ -168,6 +169,21 @@ impl Runner {
             has_more: false,
             clock_offset_us: None,
         }
+    }
+
+    /// Starts on a follower's view, and continues its timers.
+    pub fn with_timers(view: View, timers: Timers) -> Self {
+        Self { carried: timers.carried, ..Self::with_controllers(view, &timers.controllers) }
+    }
+
+    /// The timers that outlast the epoch.
+    pub fn into_timers(self) -> Timers {
+        Timers::after_epoch(self.controllers, self.carried)
+    }
+
+    /// The ages of those timers, for [`Timers::backdate`].
+    pub fn timer_ages(&self, steady_us: i64) -> Vec<TimerAge> {
+        timers::ages(&self.controllers, &self.carried, steady_us)
     }
 
     /// Whether [`Runner::next`] has more to examine, even if it returned nothing: call it again soon.

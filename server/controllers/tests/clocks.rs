@@ -6,8 +6,10 @@ mod driver;
 
 use api_json::{Value, json};
 use api_kinds::time;
+use server_controllers::controllers::ALL;
+use server_controllers::now::STORE_PROBE;
 use server_controllers::runner::PlanResult;
-use server_controllers::{Intent, Moment};
+use server_controllers::{Intent, Moment, Runner, Timers, View};
 
 use driver::RunnerDriver;
 
@@ -21,11 +23,12 @@ struct Manager {
     driver: RunnerDriver,
     /// The jump of the leader's wall clock.
     jumped_s: i64,
+    takes_writes: bool,
 }
 
 impl Manager {
     fn new() -> Self {
-        Self { driver: RunnerDriver::new(), jumped_s: 0 }
+        Self { driver: RunnerDriver::new(), jumped_s: 0, takes_writes: true }
     }
 
     fn apply(&mut self, key: &str, object: &Value) {
@@ -35,7 +38,16 @@ impl Manager {
     /// The intents of a controller, some seconds after the start of the epoch. They are not carried out.
     fn plan(&mut self, controller: &str, at_s: i64) -> Vec<Intent> {
         let moment = Moment { wall_us: (START_S + self.jumped_s + at_s) * SECOND_US, steady_us: at_s * SECOND_US };
-        let plans: Vec<_> = std::iter::from_fn(|| self.driver.runner.next(moment)).collect();
+        let mut plans = Vec::new();
+        while let Some(pending) = self.driver.runner.next(moment) {
+            if self.takes_writes && matches!(pending.plan.intents[..], [Intent::ProbeStore]) {
+                let answers = [(STORE_PROBE.to_owned(), Ok(Value::Null))].into();
+                let result = PlanResult { answers, ..PlanResult::default() };
+                self.driver.runner.done(pending.row, pending.key, result, moment.steady_us);
+            } else {
+                plans.push(pending);
+            }
+        }
         for pending in &plans {
             self.driver.runner.done(pending.row, pending.key.clone(), PlanResult::default(), moment.steady_us);
         }
@@ -85,6 +97,7 @@ fn node_is_unknown_after_50_s_despite_clock_jumps() {
         // A change of the node makes the controller reconcile it after the jump.
         manager.apply_node(&Value::Null);
         assert!(!manager.marks_unknown(1), "it was heard a second before a jump of {jump_s} s");
+        assert!(!manager.marks_unknown(45), "the store is probed");
         assert!(!manager.marks_unknown(49), "its time is not over after a jump of {jump_s} s");
         assert!(manager.marks_unknown(50), "it was silent, beside a jump of {jump_s} s");
     }
@@ -99,17 +112,29 @@ fn node_with_a_wrong_clock_stays_ready() {
             manager.apply_lease(START_S + wrong_s + at_s);
             assert!(!manager.marks_unknown(at_s), "after {at_s} s with a clock {wrong_s} s wrong");
         }
+        assert!(!manager.marks_unknown(235), "the store is probed");
         assert!(manager.marks_unknown(240), "it was silent, with a clock {wrong_s} s wrong");
     }
 }
 
 #[test]
-fn new_leader_waits_the_full_grace_period() {
+fn leader_without_timers_waits_the_full_grace_period() {
     let mut manager = Manager::new();
     manager.apply_lease(START_S - HOUR_S);
     manager.apply_node(&Value::Null);
-    for (at_s, expected) in [(0, false), (49, false), (50, true)] {
+    for (at_s, expected) in [(0, false), (45, false), (49, false), (50, true)] {
         assert_eq!(manager.marks_unknown(at_s), expected, "{at_s} s into the term");
+    }
+}
+
+#[test]
+fn node_stays_ready_while_the_store_takes_no_writes() {
+    let mut manager = Manager::new();
+    manager.apply_lease(START_S);
+    manager.apply_node(&Value::Null);
+    for at_s in 0..=205 {
+        manager.takes_writes = at_s >= 200;
+        assert_eq!(manager.marks_unknown(at_s), at_s == 205, "after {at_s} s");
     }
 }
 
@@ -154,5 +179,31 @@ fn returning_taint_restarts_the_toleration() {
     ] {
         manager.apply_node(&taints);
         assert_eq!(manager.evicts(at_s), expected, "after {at_s} s");
+    }
+}
+
+#[test]
+fn restarted_master_takes_over_ages_of_equal_conditions() {
+    for (uid, due_s) in [("p", 100), ("another", 300)] {
+        let mut leader = Manager::new();
+        leader.apply_node(&unreachable());
+        leader.apply("core/pods/default/p", &pod(300));
+        assert!(!leader.evicts(0));
+
+        let mut own_pod = pod(300);
+        own_pod["metadata"]["uid"] = uid.into();
+        let node = json!({"metadata": {"name": "n1", "uid": "n1"}, "spec": {"taints": unreachable()}});
+        let mut view = View::default();
+        for (key, object) in [("/registry/core/nodes/n1", node), ("/registry/core/pods/default/p", own_pod)] {
+            view.apply(&tests_solo::event(key, object.to_string().into_bytes(), 1, false));
+        }
+        let mut timers = Timers::new(ALL.to_vec());
+        timers.wake_all(&view);
+        timers.update(&view, Moment::default());
+        timers.backdate(leader.driver.runner.timer_ages(200 * SECOND_US), 0);
+
+        let mut successor = Manager::new();
+        successor.driver.runner = Runner::with_timers(view, timers);
+        assert_eq!([successor.evicts(due_s - 1), successor.evicts(due_s)], [false, true], "{uid}");
     }
 }

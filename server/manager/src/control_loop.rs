@@ -6,14 +6,15 @@ use std::time::Duration;
 use api_rest::bootstrap;
 use api_rest::loopback::Caller;
 use panic_boundary::{Part, contain_future};
-use raft_state::Epoch;
+use raft_state::store::{Cursor, Member};
 use server_controllers::Runner;
+use server_scheduler::Scheduler;
 use tokio::sync::mpsc;
 
 use super::bootstrap_controller::BootstrapController;
 use super::completion::Completion;
 use super::executor::Executor;
-use super::informer::{Caches, Informer};
+use super::informer::Informer;
 use super::scheduling::Scheduling;
 use super::{Options, claim_repair, plan_execution};
 
@@ -28,10 +29,13 @@ const METRICS_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest sleep. A timer can stand for any time that an object names, which no `Instant` has to hold.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 
-/// Runs until the epoch ends, and returns the reason.
-pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer) -> &'static str {
-    let runtime = &options.runtime;
-    let executor = Arc::new(Executor::new(options, epoch));
+/// Creates the default objects, and brings the informer up to the start of the epoch. Returns the members that those objects name, or
+/// the reason why the epoch ends.
+pub(super) async fn prepare(
+    options: &Options,
+    executor: &Executor,
+    informer: &mut Informer,
+) -> Result<Vec<Member>, &'static str> {
     let members = options.store.status().borrow().members.clone();
     let caller = Caller { trusted: true, ..executor.caller("trireme-manager") };
     // After a panic the epoch goes on: the next one would meet the same object.
@@ -39,22 +43,29 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
         contain_future(Part::Controller, Box::pin(bootstrap::ensure(&options.api, &caller, &members))).await
     {
         tracing::warn!(message = status.message, "the objects of every cluster could not be created");
-        return "bootstrap failed";
+        return Err("bootstrap failed");
     }
     let snapshot = options.store.snapshot();
-    if snapshot.epoch() != epoch {
-        return "another member opened a newer epoch";
+    if snapshot.epoch() != executor.epoch {
+        return Err("another member opened a newer epoch");
     }
-    if !informer.catch_up(options, snapshot.revision()).await {
-        informer = Informer::new(options);
-    }
-    let Informer { caches: Caches { mut view, scheduler, .. }, cursor: Some(mut cursor) } = informer else {
-        return "the snapshot was compacted";
-    };
-    view.node_settings = options.nodes;
-    let mut runner = Runner::with_controllers(view, &options.controllers.controllers());
+    informer.catch_up(options, snapshot.revision()).await;
+    Ok(members)
+}
+
+/// Runs until the epoch ends, and returns the reason.
+pub(super) async fn run(
+    options: &Options,
+    executor: Arc<Executor>,
+    runner: &mut Runner,
+    scheduler: Scheduler,
+    cursor: Option<Box<dyn Cursor>>,
+    members: Vec<Member>,
+) -> &'static str {
+    let runtime = &options.runtime;
+    let Some(mut cursor) = cursor else { return "the snapshot was compacted" };
     let mut bootstrap_controller = BootstrapController::new(options, &executor, members);
-    drop(snapshot);
+    let mut timers_request = runtime.timers_request();
     let (completions, mut inbox) = mpsc::unbounded_channel();
     let mut scheduling = Scheduling::new(scheduler, options, &executor, &completions);
     let mut claim_timer = runtime.sleep(Duration::ZERO);
@@ -88,6 +99,11 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
                 bootstrap_controller.check_members(options);
                 is_idle = true;
                 continue;
+            }
+            reply = &mut timers_request => {
+                // An error: the other master no longer waits.
+                let _ = reply.send(runner.timer_ages(executor.moment().steady_us));
+                timers_request = runtime.timers_request();
             }
             Ok(()) = status.changed(), if is_idle => {}
             Some(completion) = inbox.recv() => {

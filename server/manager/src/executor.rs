@@ -1,7 +1,7 @@
 //! The context in which the manager sends requests: API, clocks and metrics, for one epoch.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api_rest::loopback::Caller;
 use api_rest::{Api, Identity, Status, WriteFailure};
@@ -11,6 +11,7 @@ use server_controllers::Moment;
 use server_controllers::controllers::ALL;
 use tokio::sync::Semaphore;
 
+use super::clock::Clock;
 use super::{Metrics, Options, Runtime};
 
 /// The timeout of a request. It covers several elections, so that only a request without a quorum runs into it.
@@ -32,22 +33,19 @@ pub(super) struct Executor {
     pub(super) epoch: Epoch,
     /// A permit for each request in flight, several for a large one, by the controller's row.
     pub(super) permits: Vec<Semaphore>,
-    /// The origin of the steady clock.
-    begun: Instant,
+    clock: Arc<Clock>,
 }
 
 impl Executor {
-    pub(super) fn new(options: &Options, epoch: Epoch) -> Self {
+    pub(super) fn new(options: &Options, epoch: Epoch, clock: Arc<Clock>) -> Self {
         let (api, runtime, metrics) = (options.api.clone(), options.runtime.clone(), options.metrics.clone());
-        let begun = runtime.now();
         let permits = ALL.iter().map(|_| Semaphore::new(REQUESTS_MAX)).collect();
-        Self { api, store: options.store.clone(), runtime, metrics, epoch, permits, begun }
+        Self { api, store: options.store.clone(), runtime, metrics, epoch, permits, clock }
     }
 
     /// The current time by both clocks.
     pub(super) fn moment(&self) -> Moment {
-        let steady = self.runtime.now().duration_since(self.begun);
-        Moment { wall_us: self.runtime.now_us(), steady_us: i64::try_from(steady.as_micros()).unwrap_or(i64::MAX) }
+        self.clock.moment()
     }
 
     /// The caller of a controller's requests, with the field manager that does the same work in Kubernetes.

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use api_json::Value;
 use api_rest::loopback::{Address, Caller, EventReport, Verb};
 use api_rest::{Status, StatusReason};
 use api_types::certificates::CertificateSigningRequest;
@@ -11,7 +12,9 @@ use api_types::meta::PartialObjectMetadata;
 use api_types::{View, typed};
 use futures::stream::{FuturesUnordered, StreamExt};
 use panic_boundary::{Panic, Part, contain_future};
+use raft_state::{Command, Txn};
 use server_controllers::intent::CREATED_NAME;
+use server_controllers::now::STORE_PROBE;
 use server_controllers::runner::PlanResult;
 use server_controllers::{Answers, Intent, PendingPlan, Refusal, Target};
 use tokio::sync::mpsc;
@@ -110,13 +113,17 @@ async fn send_contained(
     (is_creation(&group), contain_future(Part::Controller, Box::pin(send_group(executor, row, component, group))).await)
 }
 
-/// Sends the reads of a plan.
+/// Sends the reads of a plan, and its probe of the store.
 async fn read(executor: &Executor, caller: &Caller, reads: Vec<Intent>) -> Answers {
     let mut answers = Answers::new();
     for intent in reads {
-        let Intent::Get { path } = intent else { continue };
-        let answer = Box::pin(executor.api.get_aggregated(caller, &path)).await;
-        answers.insert(path, answer.map_err(|status| status.message));
+        if let Intent::Get { path } = intent {
+            let answer = Box::pin(executor.api.get_aggregated(caller, &path)).await;
+            answers.insert(path, answer.map_err(|status| status.message));
+        } else {
+            let outcome = executor.store.propose(vec![Command::EtcdTxn(Txn::default())], caller.deadline).await;
+            answers.insert(STORE_PROBE.to_owned(), outcome.map(|_| Value::Null).map_err(|error| error.to_string()));
+        }
     }
     answers
 }
@@ -129,12 +136,14 @@ pub(super) async fn execute_plan(
 ) {
     let start = executor.runtime.now();
     let name = pending.controller.name;
-    let (reads, writes) = pending.plan.intents.into_iter().partition(|intent| matches!(intent, Intent::Get { .. }));
+    let (reads, writes) =
+        pending.plan.intents.into_iter().partition(|intent| matches!(intent, Intent::Get { .. } | Intent::ProbeStore));
     let mut result = PlanResult::default();
     match contain_future(Part::Controller, read(&executor, &executor.controller_caller(name), reads)).await {
         Ok(answers) => result.answers = answers,
         Err(panic) => (result.failed, result.panic) = (true, Some(panic)),
     }
+    result.failed |= result.answers.get(STORE_PROBE).is_some_and(Result::is_err);
     let (mut groups, mut calls) = (VecDeque::from(group_events(writes)), FuturesUnordered::new());
     let (mut ended, mut is_obsolete) = (None, false);
     // How many more creations may be sent.
@@ -235,7 +244,9 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
             let patch = typed!(CertificateSigningRequest { status: { certificate } }).into_json();
             api.call(caller, &address(target), Verb::Merge { subresource: "status", patch, at: Some(at) }).await
         }
-        Intent::InOrder(_) | Intent::Get { .. } => Err(Status::internal("a sequence of requests holds writes only")),
+        Intent::InOrder(_) | Intent::Get { .. } | Intent::ProbeStore => {
+            Err(Status::internal("a sequence of requests holds writes only"))
+        }
         Intent::IssueToken { target, at, mut patch, account, uid } => {
             let token = api.token_for_secret(&target.namespace, &target.name, &account, &uid);
             Secret::of_mut(&mut patch).data_mut().insert(TOKEN_KEY, token);

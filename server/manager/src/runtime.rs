@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use api_json::Value;
 use raft_state::store::BoxFuture;
+use server_controllers::TimerAge;
+use tokio::sync::oneshot;
 
 /// Tasks, clocks and keys.
 pub trait Runtime: Send + Sync + 'static {
@@ -20,9 +22,14 @@ pub trait Runtime: Send + Sync + 'static {
     /// The steady clock, for deadlines and timers.
     fn now(&self) -> Instant;
 
-    /// Whether a processor would be idle if this thread slept.
-    fn has_idle_processor(&self) -> bool {
-        true
+    /// Asks the leader for the ages of its timers; `None` when it does not answer.
+    fn leader_timers(&self) -> BoxFuture<'_, Option<Vec<TimerAge>>> {
+        Box::pin(std::future::pending())
+    }
+
+    /// Waits until another master asks this one for them.
+    fn timers_request(&self) -> BoxFuture<'_, oneshot::Sender<Vec<TimerAge>>> {
+        Box::pin(std::future::pending())
     }
 
     /// The `status.certificate` for a CertificateSigningRequest, valid between two times in seconds since the Unix epoch.

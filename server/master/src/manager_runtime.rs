@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use api_json::Value;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use raft_node::RunQueues;
 use raft_state::store::BoxFuture;
-use server_manager::{Options, Runtime};
-use tokio::sync::watch;
+use server_manager::{Options, Runtime, TimerAge};
+use tokio::sync::{oneshot, watch};
 use trireme_pki::rotation::CaWatch;
 use trireme_process::shutdown;
 
+use crate::manager_timers::TimerTransfer;
 use crate::request_signer::RequestSigner;
 
 /// Runs the manager until `stop` turns true. Other CAs begin another epoch, in which the controllers publish them.
@@ -43,8 +43,7 @@ pub async fn run(options: Options, mut ca: CaWatch, mut stop: watch::Receiver<bo
 pub struct TokioRuntime {
     /// Signs certificates.
     pub ca: CaWatch,
-    /// Tell whether a processor is idle.
-    pub run_queues: RunQueues,
+    pub(crate) timers: TimerTransfer,
 }
 
 impl Runtime for TokioRuntime {
@@ -64,8 +63,12 @@ impl Runtime for TokioRuntime {
         Instant::now()
     }
 
-    fn has_idle_processor(&self) -> bool {
-        !self.run_queues.fill_all_processors()
+    fn leader_timers(&self) -> BoxFuture<'_, Option<Vec<TimerAge>>> {
+        Box::pin(self.timers.fetch())
+    }
+
+    fn timers_request(&self) -> BoxFuture<'_, oneshot::Sender<Vec<TimerAge>>> {
+        Box::pin(self.timers.next_request())
     }
 
     fn sign(&self, request: &Value, validity_s: Range<i64>) -> Result<String, String> {

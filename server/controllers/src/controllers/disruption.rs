@@ -20,7 +20,7 @@ use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 type Budget<'a> = Workload<'a, PodDisruptionBudget>;
 
 pub(super) static CONTROLLER: Controller =
-    Controller::new("disruption-controller", wakes, reconcile).of(&POD_DISRUPTION_BUDGET);
+    Controller::new("disruption-controller", wakes, reconcile).of(&POD_DISRUPTION_BUDGET).keeping_timers();
 
 /// A pod whose eviction was allowed, and that is not being deleted so much later, stays (`DeletionTimeout`).
 const DELETION_LIMIT_US: i64 = 120_000_000;

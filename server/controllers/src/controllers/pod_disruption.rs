@@ -9,7 +9,8 @@ use api_types::{ConditionStatus, typed};
 use crate::objects::Pod;
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static STALE: Controller = Controller::new("stale-pod-disruption-controller", wakes, withdraw).of(&POD);
+pub(crate) static STALE: Controller =
+    Controller::new("stale-pod-disruption-controller", wakes, withdraw).of(&POD).keeping_timers();
 
 const TYPE: &str = "DisruptionTarget";
 /// How long the condition may stand without a deletion (`stalePodDisruptionTimeout`).

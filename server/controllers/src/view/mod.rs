@@ -181,14 +181,6 @@ impl View {
         (meta.cloned(), meta.and_then(|_| self.whole.get(object_ref)).cloned())
     }
 
-    /// Applies an event without computing the change: enough for a follower, which runs no controllers.
-    pub fn update(&mut self, event: &Event) {
-        self.revision = self.revision.max(event.revision);
-        if let Some(object_ref) = self.locate(&event.entry.key) {
-            self.update_object(&object_ref, event);
-        }
-    }
-
     fn update_object(&mut self, object_ref: &ObjectRef, event: &Event) -> OldAndNewPod {
         if !event.deleted && (is_cached(object_ref.0.kind()) || has_relevant_metadata(&event.entry.value())) {
             return self.put(object_ref, &event.entry);

@@ -10,7 +10,7 @@ use api_rest::loopback::{Address, Caller, Verb};
 use api_rest::outbound::{Dialer, NoNetwork};
 use api_rest::token::{PublicKey, TokenKeys};
 use api_rest::{Api, Config, Identity};
-use raft_state::store::{BoxFuture, Store};
+use raft_state::store::BoxFuture;
 use server_manager::{Options, Runtime, SchedulerOptions};
 use tests_solo::{Solo, TestKeyring};
 use tokio::sync::watch;
@@ -64,10 +64,18 @@ impl TokenKeys for NoTokens {
     }
 }
 
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Role {
+    Leader,
+    Follower,
+    CutOff,
+}
+
 /// Objects are named `plural/name`. They live in the namespace `test`, Leases are those of nodes, and `widgets` are those of `example.com`.
 pub(crate) struct Cluster {
     runtime: tokio::runtime::Runtime,
     options: Options,
+    store: Arc<Solo>,
     stop: watch::Sender<bool>,
 }
 
@@ -95,11 +103,11 @@ impl Cluster {
 
     pub(crate) fn with_scheduler(scheduler: SchedulerOptions, dialer: Arc<dyn Dialer>) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
-        let store: Arc<dyn Store> = Solo::new();
+        let store = Solo::new();
         let config = Config::new(Arc::new(TestKeyring), Arc::new(NoTokens), String::new());
         let options = Options {
             api: Api::new(store.clone(), Config { now_us, dialer, ..config }),
-            store,
+            store: store.clone(),
             runtime: Arc::new(VirtualTime),
             boot_id: 1,
             ca_pem: "the authority's certificate".to_owned(),
@@ -108,7 +116,7 @@ impl Cluster {
             scheduler,
             metrics: Arc::default(),
         };
-        let mut cluster = Self { runtime, options, stop: watch::Sender::new(false) };
+        let mut cluster = Self { runtime, options, store, stop: watch::Sender::new(false) };
         cluster.fail_over();
         cluster.create("namespaces/test", json!({}));
         cluster
@@ -129,6 +137,14 @@ impl Cluster {
     ) {
         (self.options.controllers, self.options.scheduler) = (controllers, scheduler);
         self.fail_over();
+    }
+
+    /// Changes what the member is in its cluster.
+    pub(crate) fn set_role(&self, role: Role) {
+        self.store.status.send_modify(|status| {
+            status.leads = role == Role::Leader;
+            status.ready = role != Role::CutOff;
+        });
     }
 
     /// Lets seconds pass.

@@ -3,7 +3,7 @@
 use api_json::{Value, json};
 use api_kinds::time::rfc3339_micro;
 
-use crate::cluster::{Cluster, with_spec};
+use crate::cluster::{Cluster, Role, with_spec};
 use crate::volumes::{claim, mounting, volume};
 
 const CONDITION: &str = "trireme.io/SelfFencing";
@@ -78,7 +78,7 @@ fn each_pod_leaves_after_its_own_time_if_it_is_fenced() {
 }
 
 #[test]
-fn a_renewal_or_a_new_leader_begins_the_wait_again() {
+fn a_renewal_or_a_restart_begins_the_wait_again() {
     let events: [fn(&mut Cluster); 2] = [|cluster| renew(cluster, 2), Cluster::fail_over];
     for event in events {
         let mut cluster = with_fenced_pod();
@@ -89,6 +89,20 @@ fn a_renewal_or_a_new_leader_begins_the_wait_again() {
         cluster.pass(3);
         assert_eq!(cluster.names("pods").len(), 0);
     }
+}
+
+#[test]
+fn a_new_leader_counts_from_the_last_renewal() {
+    let cluster = with_fenced_pod();
+    cluster.set_role(Role::Follower);
+    cluster.pass(5);
+    renew(&cluster, 2);
+    cluster.pass(8);
+    cluster.set_role(Role::Leader);
+    cluster.pass(2);
+    assert_eq!(cluster.names("pods"), ["db"]);
+    cluster.pass(3);
+    assert_eq!(cluster.names("pods").len(), 0);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use api_json::{Value, json};
 use api_kinds::path::items;
 use server_manager::NodeSettings;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Role};
 
 /// The nodes with a NoExecute taint.
 fn evicting(cluster: &Cluster) -> Vec<Value> {
@@ -104,4 +104,36 @@ fn cache_ttl_grows_with_the_cluster() {
     (1..=101).for_each(|number| cluster.add_node(&format!("n{number}"), "a"));
     let ttl = |path| cluster.get(path)["metadata"]["annotations"]["node.alpha.kubernetes.io/ttl"].clone();
     assert_eq!(["nodes/n100", "nodes/n101"].map(ttl), ["0", "15"]);
+}
+
+#[test]
+fn a_grace_period_spans_leaders_and_pauses_without_a_quorum() {
+    let cluster = cluster_of(&["a1"]);
+    cluster.create("leases/a1", json!({}));
+    for (role, seconds) in
+        [(Role::Leader, 10), (Role::Follower, 10), (Role::CutOff, 600), (Role::Follower, 10), (Role::Leader, 19)]
+    {
+        cluster.set_role(role);
+        cluster.pass(seconds);
+    }
+    assert_eq!(cluster.condition("nodes/a1", "Ready"), "True");
+    cluster.pass(2);
+    assert_eq!(cluster.condition("nodes/a1", "Ready"), "Unknown NodeStatusUnknown");
+}
+
+#[test]
+fn a_new_leader_counts_a_toleration_from_the_last_taint() {
+    let cluster = cluster_of(&["a1"]);
+    cluster.add_pod("p", "a1", json!({"tolerations": [{"key": "k", "effect": "NoExecute", "tolerationSeconds": 100}]}));
+    cluster.set_role(Role::Follower);
+    let taint = json!([{"key": "k", "effect": "NoExecute"}]);
+    for (taints, seconds) in [(&taint, 50), (&Value::Null, 0), (&taint, 90)] {
+        cluster.patch("nodes/a1", json!({"spec": {"taints": taints}}));
+        cluster.pass(seconds);
+    }
+    cluster.set_role(Role::Leader);
+    cluster.pass(9);
+    assert!(!cluster.is_terminating("pods/p"));
+    cluster.pass(3);
+    assert!(cluster.is_terminating("pods/p"));
 }

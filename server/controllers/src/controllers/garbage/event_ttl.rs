@@ -5,12 +5,13 @@ use api_kinds::core::event::EVENT;
 use crate::objects::Meta;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("event-ttl-controller", wakes, reconcile).of(&EVENT);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("event-ttl-controller", wakes, reconcile).of(&EVENT).keeping_timers();
 
 const TTL_US: i64 = 3_600_000_000;
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
-    if change.is(&EVENT) && change.new.is_some() { vec![change.key.clone()] } else { Vec::new() }
+    change.key_if(&EVENT)
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
@@ -19,7 +20,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some(entry) = view.entry(&EVENT, key) else { return plan };
     let Some(meta) = Meta::read_bytes(&entry.value_without_managed_fields(), entry.mod_revision) else { return plan };
     let is_updated = entry.mod_revision != entry.create_revision;
-    // The server stamps a creation only. An update counts from when this leader saw it first.
+    // The server stamps a creation only. An update counts from when this master saw it first.
     plan.observation = is_updated.then(|| now.observe(meta.revision.to_string()));
     plan.again_at_us = match &plan.observation {
         Some(update) => now.until(update, TTL_US),

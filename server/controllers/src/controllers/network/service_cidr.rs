@@ -11,7 +11,7 @@ use crate::objects::Object;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller =
-    Controller::new("service-cidr-controller", wakes, reconcile).of(&SERVICE_CIDR);
+    Controller::new("service-cidr-controller", wakes, reconcile).of(&SERVICE_CIDR).keeping_timers();
 
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 /// A deleted range is looked at after this, and then so often: a master that lags may still allocate from it.

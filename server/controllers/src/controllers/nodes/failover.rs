@@ -18,7 +18,8 @@ use crate::controllers::pod_disruption;
 use crate::objects::{Fencing, NodeExt, Object, Pod};
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new(CONTROLLER_NAME, wakes, reconcile).of(&NODE);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new(CONTROLLER_NAME, wakes, reconcile).of(&NODE).keeping_timers();
 
 const REASON: &str = "NodeLeaseExpired";
 

@@ -10,10 +10,12 @@ use api_types::{AnyCondition, ConditionStatus, ListOf, fill, typed};
 
 use super::taints;
 use crate::controllers::pod_disruption::set_condition;
+use crate::now::STORE_PROBE;
 use crate::objects::{NodeExt, Object};
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("node-lifecycle-controller", wakes, reconcile).of(&NODE);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("node-lifecycle-controller", wakes, reconcile).of(&NODE).keeping_timers();
 
 /// Takes the pods of a node that is not ready out of their Services.
 pub(crate) static POD_READINESS: Controller =
@@ -23,6 +25,13 @@ pub(super) const LEASE_NAMESPACE: &str = "kube-node-lease";
 
 /// The conditions that the kubelet reports. Others have writers of their own.
 const OF_KUBELET: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
+
+/// The last part of a grace period begins only when the store has taken a write. While disks stall or are full, no node can renew its
+/// Lease. An agent tries again twice a second, and may have to find another master.
+const FINAL_GRACE_US: i64 = 5_000_000;
+
+/// When, by the steady clock, the store took that write.
+struct ProbedAt(i64);
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
     if change.is(&LEASE) && change.key.namespace == LEASE_NAMESPACE {
@@ -34,7 +43,7 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
     let Some(node) = view.find::<Node>(key) else { return plan };
-    if is_silent(view, node, now, &mut plan) && node.readiness() != Some(ConditionStatus::Unknown) {
+    if node.readiness() != Some(ConditionStatus::Unknown) && is_silent(view, node, now, &mut plan) {
         plan.push(node.patch_status(typed!(NodeStatus { conditions: unknown_conditions(&node, now.wall_us) })));
         plan.push(node.normal("NodeNotReady", format!("Node {} status is now: NodeNotReady", key.name)));
         return plan;
@@ -62,9 +71,26 @@ fn is_silent(view: &View, node: Object<'_, Node>, now: &Now, plan: &mut Plan) ->
     let reported = ready.and_then(|ready| ready.last_heartbeat_time().as_str());
     // Both are stamped by the node's clock, which may be wrong, as ours may: that one of them changed is what counts.
     let observation = now.observe([renewed, reported].map(Option::unwrap_or_default).join(" "));
-    plan.again_at_us = now.until(&observation, grace_us);
+    let final_us = FINAL_GRACE_US.min(grace_us / 2);
+    plan.again_at_us = now.until(&observation, grace_us - final_us);
     plan.observation = Some(observation);
-    plan.again_at_us.is_none()
+    if plan.again_at_us.is_some() {
+        return false;
+    }
+    let probed_us = match (now.recall::<ProbedAt>(), now.answers.get(STORE_PROBE)) {
+        (Some(ProbedAt(at_us)), _) => *at_us,
+        (None, Some(Ok(_))) => now.steady_us,
+        (None, _) => {
+            plan.push(Intent::ProbeStore);
+            return false;
+        }
+    };
+    plan.remember(ProbedAt(probed_us));
+    let left_us = probed_us + final_us - now.steady_us;
+    if left_us > 0 {
+        plan.again_at(now.wall_us + left_us);
+    }
+    left_us <= 0
 }
 
 /// The conditions of a node whose kubelet does not report.

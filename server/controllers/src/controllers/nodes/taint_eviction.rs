@@ -7,7 +7,8 @@ use crate::controllers::pod_disruption;
 use crate::objects::tolerated_us;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("taint-eviction-controller", wakes, reconcile).of(&POD);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("taint-eviction-controller", wakes, reconcile).of(&POD).keeping_timers();
 
 fn evicting(node: &Node) -> impl Iterator<Item = &Taint> {
     node.spec().taints().iter().filter(|taint| taint.effect() == Some(TaintEffect::NoExecute))

@@ -26,7 +26,7 @@ use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
 /// Creates and deletes the attachments of a volume.
 pub(crate) static CONTROLLER: Controller =
-    Controller::new("attachdetach-controller", volumes_of, reconcile).of(&PERSISTENT_VOLUME);
+    Controller::new("attachdetach-controller", volumes_of, reconcile).of(&PERSISTENT_VOLUME).keeping_timers();
 
 /// Keeps `status.volumesAttached` of a node.
 pub(crate) static NODE_STATUS: Controller =

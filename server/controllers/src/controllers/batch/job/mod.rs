@@ -36,7 +36,8 @@ use pods::PodCounts;
 use results::Results;
 use spec::Job;
 
-pub(crate) static CONTROLLER: Controller = Controller::new("job-controller", wakes, reconcile).of(&JOB);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("job-controller", wakes, reconcile).of(&JOB).keeping_timers();
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     wakes_of(change, &JOB, |meta| adopters(view, meta))
