@@ -146,10 +146,16 @@ impl Masters {
             let status = match tokio::time::timeout(left, send(channel, request)).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => status,
-                Err(_) => return Err(out_of_time(retry, "it has not answered".to_owned())),
+                Err(_) => {
+                    self.fail_over(number);
+                    return Err(out_of_time(retry, "it has not answered".to_owned()));
+                }
             };
+            // Also when this call cannot be repeated: the next one must not wait for the same master.
+            if is_transient(&status) || is_outcome_open(&status) {
+                self.fail_over(number);
+            }
             let status = repeatable(retry, status)?;
-            self.fail_over(number);
             let pause = backoff.next();
             if Instant::now() + pause >= until {
                 return Err(match status.source_is_transport() {
@@ -180,12 +186,15 @@ fn out_of_time(retry: RetryPolicy, what: String) -> Error {
     }
 }
 
+/// Whether a deadline passed inside the cluster, or a master did not learn the outcome.
+fn is_outcome_open(status: &Status) -> bool {
+    matches!(status.code(), Code::DeadlineExceeded | Code::Unknown | Code::Cancelled)
+}
+
 /// The status when the call may be repeated; otherwise the error for the caller.
 fn repeatable(retry: RetryPolicy, status: Status) -> Result<Status, Error> {
     let passes = is_transient(&status);
-    // A deadline that passed inside the cluster, and an outcome that a master has not heard, leave a write open.
-    let open = matches!(status.code(), Code::DeadlineExceeded | Code::Unknown | Code::Cancelled);
-    if retry == RetryPolicy::IfNotApplied && (passes || open) && !was_not_applied(&status) {
+    if retry == RetryPolicy::IfNotApplied && (passes || is_outcome_open(&status)) && !was_not_applied(&status) {
         return Err(Error::OutcomeUnknown(status.message().to_owned()));
     }
     if passes { Ok(status) } else { Err(status.into()) }
@@ -272,6 +281,21 @@ mod tests {
         assert!(matches!(Client::new(&options(&[])), Err(Error::Setup(_))));
         assert!(matches!(Client::new(&options(&["not an address"])), Err(Error::Setup(_))));
         assert!(Client::new(&options(&["127.0.0.1:1"])).is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_timeout_sends_the_next_call_to_another_master() {
+        let masters = ["127.0.0.1:1", "127.0.0.1:2"].map(str::to_owned).to_vec();
+        let client = Client::new(&Options { masters, tls: None, deadline: Duration::from_millis(10) }).unwrap();
+        for (code, moves) in [(None, 1), (Some(Code::DeadlineExceeded), 1), (Some(Code::NotFound), 0)] {
+            let before = client.masters.channel().0;
+            let send = |_, _| async move {
+                let Some(code) = code else { return std::future::pending().await };
+                Err::<Response<()>, _>(Status::new(code, ""))
+            };
+            client.masters.call(RetryPolicy::IfNotApplied, (), send).await.unwrap_err();
+            assert_eq!(client.masters.channel().0, before + moves, "{code:?}");
+        }
     }
 
     #[tokio::test]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::{Request, Uri};
 use http_body_util::Full;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -11,6 +12,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -20,6 +22,8 @@ use super::error::Error;
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 /// A connection that is silent for so long is pinged, and closed when it stays silent for as long again.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// Between two readiness probes while a request waits: longer than an election, and well within the period of a node's Lease.
+const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The API servers, and the certificate to use.
 #[derive(Clone, Debug)]
@@ -50,8 +54,28 @@ impl Options {
     }
 }
 
-/// Sends requests over a connection.
-pub(super) type Sender = SendRequest<Full<Bytes>>;
+/// A connection to one master.
+pub(super) struct Connection {
+    pub(super) sender: SendRequest<Full<Bytes>>,
+    /// Turns true when the master is found unready, which ends the watches on this connection.
+    pub(super) is_unready: watch::Sender<bool>,
+}
+
+impl Connection {
+    /// Probes the master while a request waits, and returns when it is not ready. A master of an earlier release that has no quorum
+    /// answers pings, holds requests for a minute, and keeps its watches open.
+    pub(super) async fn found_unready(&self) {
+        loop {
+            tokio::time::sleep(PROBE_INTERVAL).await;
+            let mut probe = Request::new(Full::default());
+            *probe.uri_mut() = Uri::from_static("https://trireme/readyz");
+            if self.sender.clone().send_request(probe).await.is_ok_and(|answer| answer.status().is_server_error()) {
+                self.is_unready.send_replace(true);
+                return;
+            }
+        }
+    }
+}
 
 pub(super) fn tls(options: &Options) -> Result<Arc<ClientConfig>, Error> {
     let bad = |error: &dyn std::fmt::Display| Error::Malformed(format!("certificates: {error}"));
@@ -86,7 +110,7 @@ pub(super) async fn dial(endpoint: &str, tls: &Arc<ClientConfig>) -> Result<TlsS
         .map_err(Error::broken)
 }
 
-pub(super) async fn connect(endpoint: &str, tls: &Arc<ClientConfig>) -> Result<Sender, Error> {
+pub(super) async fn connect(endpoint: &str, tls: &Arc<ClientConfig>) -> Result<Arc<Connection>, Error> {
     let stream = dial(endpoint, tls).await?;
     let (sender, connection) = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
@@ -100,5 +124,5 @@ pub(super) async fn connect(endpoint: &str, tls: &Arc<ClientConfig>) -> Result<S
         .map_err(Error::broken)?;
     // It ends with the connection; requests in flight hear of it.
     tokio::spawn(connection);
-    Ok(sender)
+    Ok(Arc::new(Connection { sender, is_unready: watch::Sender::new(false) }))
 }

@@ -25,6 +25,10 @@ impl Error {
         Self::Broken(error.to_string())
     }
 
+    pub(super) fn unready() -> Self {
+        Self::broken("the master is not ready")
+    }
+
     pub(super) fn from_status(code: u16, body: &[u8]) -> Self {
         let status: Value = api_json::from_slice(body).unwrap_or_default();
         let text = |field: &str| status[field].as_str().unwrap_or_default().to_owned();

@@ -1,6 +1,6 @@
 //! A small Kubernetes client for commands, nodes and masters: HTTP/2 over mutual TLS.
 //!
-//! One connection carries all requests. When it breaks, they are sent again to the next master.
+//! One connection carries all requests. When it breaks, or its master has no quorum, they are sent again to the next master.
 
 mod connect;
 mod error;
@@ -26,7 +26,7 @@ pub use error::Error;
 pub use reflector::{Change, Reflector};
 pub use watch::Watch;
 
-use self::connect::Sender;
+use self::connect::Connection;
 
 /// How often a request is sent before the caller gets the error: with [`PAUSE`], for longer than an election takes.
 const ATTEMPTS: usize = 10;
@@ -53,8 +53,11 @@ struct Inner {
     user_agent: Option<&'static str>,
     tls: parking_lot::Mutex<Arc<ClientConfig>>,
     /// The connection in use, and the endpoint to try next.
-    connection: Mutex<(Option<Sender>, usize)>,
+    connection: Mutex<(Option<Arc<Connection>>, usize)>,
 }
+
+/// A response, and the connection on which it came.
+type Answer = (http::Response<Incoming>, Arc<Connection>);
 
 const JSON: &str = "application/json";
 const MERGE_PATCH: &str = "application/merge-patch+json";
@@ -171,11 +174,11 @@ impl Client {
     /// # Errors
     /// As [`Client::get`]; 410 when the revision is too old.
     pub async fn watch(&self, path: &str) -> Result<Watch, Error> {
-        let response = self.exchange(Method::GET, path, "", Bytes::new()).await?;
+        let (response, connection) = self.exchange(Method::GET, path, "", Bytes::new()).await?;
         if !response.status().is_success() {
             return Err(refusal(response).await);
         }
-        Ok(Watch::new(response.into_body()))
+        Ok(Watch::new(response.into_body(), connection.is_unready.subscribe()))
     }
 
     /// A new connection to the master at `endpoint`, upgraded to `protocol` by a GET of `path`.
@@ -206,14 +209,18 @@ impl Client {
 
     async fn call(&self, method: Method, path: &str, kind: &str, body: Bytes) -> Result<Value, Error> {
         let answer = async {
-            let response = self.exchange(method, path, kind, body).await?;
+            let (response, _) = self.exchange(method, path, kind, body).await?;
             if !response.status().is_success() {
                 return Err(refusal(response).await);
             }
             let body = response.into_body().collect().await.map_err(Error::broken)?.to_bytes();
             api_json::from_slice(&body).map_err(|error| Error::Malformed(error.to_string()))
         };
-        tokio::time::timeout(ANSWER_LIMIT, answer).await.map_err(|_| Error::Broken("no answer in time".to_owned()))?
+        let Ok(outcome) = tokio::time::timeout(ANSWER_LIMIT, answer).await else {
+            self.disconnect().await;
+            return Err(Error::broken("no answer in time"));
+        };
+        outcome
     }
 
     /// Sends a request over the connection at hand, and over new ones while it breaks. Boxed, so that hyper's client is compiled
@@ -224,7 +231,7 @@ impl Client {
         path: &'a str,
         kind: &'a str,
         body: Bytes,
-    ) -> BoxFuture<'a, Result<http::Response<Incoming>, Error>> {
+    ) -> BoxFuture<'a, Result<Answer, Error>> {
         Box::pin(async move {
             let mut last = Error::Broken("there is no endpoint".to_owned());
             for attempt in 0..ATTEMPTS {
@@ -234,8 +241,8 @@ impl Client {
                 let begun = Instant::now();
                 let tell =
                     |status| self.inner.observer.get().map_or((), |it| it(method.as_str(), status, begun.elapsed()));
-                let mut sender = match self.sender(attempt >= ATTEMPTS / 2).await {
-                    Ok(sender) => sender,
+                let connection = match self.connection(attempt >= ATTEMPTS / 2).await {
+                    Ok(connection) => connection,
                     Err(error) => {
                         tell(None);
                         last = error;
@@ -255,17 +262,26 @@ impl Client {
                     .header(http::header::CONTENT_TYPE, kind)
                     .body(Full::new(body.clone()))
                     .map_err(|error| Error::Malformed(error.to_string()))?;
-                let answer = sender.send_request(request).await;
+                let mut sent = std::pin::pin!(connection.sender.clone().send_request(request));
+                let answer = tokio::select! {
+                    biased;
+                    answer = &mut sent => answer.map_err(Error::broken),
+                    // Reports and maintenance calls are also for masters without a quorum.
+                    () = connection.found_unready(), if !path.starts_with("/trireme/") => {
+                        // A second POST could create a second object.
+                        if method == Method::POST { sent.await.map_err(Error::broken) } else { Err(Error::unready()) }
+                    }
+                };
                 tell(answer.as_ref().ok().map(|response| response.status().as_u16()));
                 match answer {
-                    // A master that is stopping says so; another one will do.
+                    // A master that is stopping, or has no quorum, says so; another one will do.
                     Ok(response) if response.status() == StatusCode::SERVICE_UNAVAILABLE && attempt + 1 < ATTEMPTS => {
-                        self.disconnect().await;
+                        self.leave(&connection).await;
                     }
-                    Ok(response) => return Ok(response),
+                    Ok(response) => return Ok((response, connection)),
                     Err(error) => {
-                        self.disconnect().await;
-                        last = Error::broken(error);
+                        self.leave(&connection).await;
+                        last = error;
                     }
                 }
             }
@@ -274,10 +290,14 @@ impl Client {
     }
 
     /// `fallbacks_first` is for when a configured master takes connections and serves no request.
-    async fn sender(&self, fallbacks_first: bool) -> Result<Sender, Error> {
+    async fn connection(&self, mut fallbacks_first: bool) -> Result<Arc<Connection>, Error> {
         let mut connection = self.inner.connection.lock().await;
-        if let Some(sender) = connection.0.as_ref().filter(|sender| !sender.is_closed()) {
-            return Ok(sender.clone());
+        if connection.0.take_if(|current| *current.is_unready.borrow()).is_some() {
+            connection.1 += 1;
+            fallbacks_first |= self.inner.endpoints.len() == 1;
+        }
+        if let Some(current) = connection.0.as_ref().filter(|current| !current.sender.is_closed()) {
+            return Ok(current.clone());
         }
         let mut fallbacks = self.inner.fallbacks.borrow().clone();
         fallbacks.retain(|master| !self.inner.endpoints.contains(master));
@@ -288,9 +308,9 @@ impl Client {
             for _ in 0..endpoints.len() {
                 let tls = self.inner.tls.lock().clone();
                 match connect::connect(&endpoints[connection.1 % endpoints.len()], &tls).await {
-                    Ok(sender) => {
-                        connection.0 = Some(sender.clone());
-                        return Ok(sender);
+                    Ok(opened) => {
+                        connection.0 = Some(opened.clone());
+                        return Ok(opened);
                     }
                     Err(error) => {
                         last = error;
@@ -300,6 +320,15 @@ impl Client {
             }
         }
         Err(last)
+    }
+
+    /// Gives up a connection on which a request has failed. Requests that fail together advance by one master, or they could go all
+    /// the way round. An unready master is left by the next call of [`Client::connection`].
+    async fn leave(&self, failed: &Arc<Connection>) {
+        let mut connection = self.inner.connection.lock().await;
+        if connection.0.take_if(|current| Arc::ptr_eq(current, failed) && !*failed.is_unready.borrow()).is_some() {
+            connection.1 += 1;
+        }
     }
 
     /// Gives the connection up: the next request goes to the next master.

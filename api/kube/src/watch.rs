@@ -4,26 +4,29 @@ use api_json::Value;
 use bytes::{Buf, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use tokio::sync::watch;
 
 use super::error::Error;
 
 /// Events of a watch, in order.
 pub struct Watch {
     body: Incoming,
+    /// Turns true when the master is found unready.
+    is_unready: watch::Receiver<bool>,
     pending: BytesMut,
     /// Bytes of `pending` that hold no line end.
     searched: usize,
 }
 
 impl Watch {
-    pub(super) fn new(body: Incoming) -> Self {
-        Self { body, pending: BytesMut::new(), searched: 0 }
+    pub(super) fn new(body: Incoming, is_unready: watch::Receiver<bool>) -> Self {
+        Self { body, is_unready, pending: BytesMut::new(), searched: 0 }
     }
 
     /// The next event, `{"type": …, "object": …}`; `None` when the server has ended the watch.
     ///
     /// # Errors
-    /// When the connection breaks.
+    /// When the connection breaks, or the master is not ready.
     pub async fn next(&mut self) -> Result<Option<Value>, Error> {
         loop {
             if let Some(found) = self.pending[self.searched..].iter().position(|b| *b == b'\n') {
@@ -33,7 +36,12 @@ impl Watch {
                 return api_json::from_slice(&line).map(Some).map_err(|error| Error::Malformed(error.to_string()));
             }
             self.searched = self.pending.len();
-            match self.body.frame().await {
+            let frame = tokio::select! {
+                biased;
+                frame = self.body.frame() => frame,
+                Ok(_) = self.is_unready.wait_for(|is_unready| *is_unready) => return Err(Error::unready()),
+            };
+            match frame {
                 None => return Ok(None),
                 Some(Err(error)) => return Err(Error::broken(error)),
                 Some(Ok(frame)) => {

@@ -222,3 +222,34 @@ async fn a_request_leaves_a_master_that_stops_but_not_one_that_refuses() {
     let (reason, message) = ("Forbidden".to_owned(), "no".to_owned());
     assert_eq!(answer, Err(api_kube::Error::Refused { code: 403, reason, message }));
 }
+
+#[tokio::test]
+async fn requests_and_watches_leave_an_unready_master() {
+    let mut cut_off = Master::start().await;
+    let mut healthy = Master::start().await;
+    let client = client(&[&cut_off, &healthy]);
+    let (watch, _silent) = tokio::join!(client.watch(PODS), cut_off.answer(PODS, 200));
+    let masters = async {
+        let _held = cut_off.calls.recv().await;
+        cut_off.answer("/readyz", 500).await;
+        healthy.list("7", &[]).await;
+    };
+    let (list, ()) = tokio::join!(client.get(PODS), masters);
+    assert_eq!(list.unwrap()["metadata"]["resourceVersion"], "7");
+    tokio::time::timeout(PATIENCE, watch.unwrap().next()).await.expect("the watch ends").unwrap_err();
+}
+
+#[tokio::test]
+async fn requests_that_fail_together_advance_by_one_master() {
+    let mut cut_off = Master::start().await;
+    let mut healthy = Master::start().await;
+    let client = client(&[&cut_off, &healthy]);
+    let masters = async {
+        cut_off.answer(PODS, 503).await;
+        cut_off.answer(PODS, 503).await;
+        healthy.list("7", &[]).await;
+        healthy.list("7", &[]).await;
+    };
+    let (first, second, ()) = tokio::join!(client.get(PODS), client.get(PODS), masters);
+    assert_eq!(first.unwrap(), second.unwrap());
+}

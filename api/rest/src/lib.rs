@@ -31,6 +31,7 @@ mod identity;
 pub mod loopback;
 mod metrics;
 pub mod outbound;
+pub mod quorum;
 mod redaction;
 mod request;
 mod response;

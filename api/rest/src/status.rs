@@ -408,7 +408,7 @@ impl Status {
         let late = || Self::timeout(format!("request did not complete within the allotted timeout: {error}"));
         match error {
             ProposeError::NotApplied(rejection) => match rejection {
-                Rejection::Stopping(_) => Self::unavailable(error.to_string()),
+                Rejection::Stopping(why) => Self::unavailable(format!("cannot write: {why}")),
                 Rejection::DeadlineExceeded => late(),
                 // Kubernetes has no reason for a full disk. The code is WebDAV's, and clients take it as an error of the server.
                 Rejection::ReadOnly(_) => Self::new(507, StatusReason::InsufficientStorage, error.to_string()),
@@ -428,7 +428,7 @@ impl Status {
                 Self::timeout(format!("request did not complete within the allotted timeout: {error}"))
             }
             (ReadError::Compacted { .. }, _) => Self::expired("The resourceVersion for the provided list is too old."),
-            (ReadError::Stopping(_), _) => Self::unavailable(error.to_string()),
+            (ReadError::Stopping(why), _) => Self::unavailable(format!("cannot read: {why}")),
         }
     }
 
@@ -438,7 +438,8 @@ impl Status {
         let message = format!("cannot authenticate the bearer token: {error}");
         match error {
             ReadError::DeadlineExceeded { .. } => Self::new(503, StatusReason::ServiceUnavailable, message),
-            _ => Self::unavailable(message),
+            ReadError::Stopping(why) => Self::unavailable(format!("cannot authenticate the bearer token: {why}")),
+            ReadError::Compacted { .. } => Self::unavailable(message),
         }
     }
 
@@ -448,7 +449,7 @@ impl Status {
             WatchError::Compacted { requested, floor } => {
                 Self::expired(format!("too old resource version: {requested} ({floor})"))
             }
-            WatchError::Stopping(_) => Self::unavailable(error.to_string()),
+            WatchError::Stopping(why) => Self::unavailable(format!("cannot watch: {why}")),
         }
     }
 

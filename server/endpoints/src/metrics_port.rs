@@ -65,7 +65,7 @@ impl Args {
             tls,
             raft_node::Revocations::default(),
             CatchUpGate::default(),
-            monitoring::metrics_router(registry).into(),
+            monitoring::metrics_router(registry),
             stop,
         ));
         Ok(())

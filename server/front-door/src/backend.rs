@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use trireme_net::readiness::Probe;
@@ -15,8 +16,12 @@ pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// The same for a ready master while nobody connects, for the metrics. Probes would be a sixth of what an idle master costs.
 const REST_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A master that does not answer a probe within this is not ready.
-pub(crate) const PROBE_LIMIT: Duration = Duration::from_secs(1);
+/// A master that does not answer a probe within this is not ready. The first probe takes three round trips, and may lose a packet.
+pub(crate) const PROBE_LIMIT: Duration = Duration::from_secs(3);
+
+/// A master's connections are closed when it has failed its probes for this long while another master was ready. A master that stops
+/// drains its connections in less time.
+const UNREADY_LIMIT: Duration = Duration::from_secs(6);
 
 /// How long a client waits for a probe that is due. Then it goes by the last one.
 const REFRESH_LIMIT: Duration = Duration::from_millis(100);
@@ -45,13 +50,27 @@ pub(crate) struct Backend {
     probed_at: watch::Sender<Instant>,
     /// Notified when a client connects.
     wanted: Notify,
+    /// Since when it has passed no probe while another master was ready.
+    unready_since: Mutex<Option<Instant>>,
+    /// Closes its connections.
+    pub(crate) close: Notify,
 }
 
 impl Backend {
     pub(crate) fn new(address: SocketAddr) -> Arc<Self> {
         let (ready, connections, carried, gone, wanted) = Default::default();
         let probed_at = watch::Sender::new(Instant::now());
-        Arc::new(Self { address, ready, connections, carried, gone, probed_at, wanted })
+        Arc::new(Self {
+            address,
+            ready,
+            connections,
+            carried,
+            gone,
+            probed_at,
+            wanted,
+            unready_since: Mutex::default(),
+            close: Notify::new(),
+        })
     }
 
     /// Probes until the master has left the cluster.
@@ -61,6 +80,9 @@ impl Backend {
             let ready = probe.is_ready().await;
             if self.ready.swap(ready, Ordering::Relaxed) != ready {
                 tracing::info!(master = %self.address, ready, "readiness changed");
+            }
+            if ready {
+                *self.unready_since.lock() = None;
             }
             self.probed_at.send_replace(Instant::now());
             sleep_until(begun + PROBE_INTERVAL).await;
@@ -95,6 +117,20 @@ impl Drop for CountedConnection<'_> {
     }
 }
 
+/// Closes the connections of masters that stay unready, if their clients have another master to go to. A silent master cannot do that
+/// itself, and its watches would hang.
+pub(crate) fn close_unready(backends: &[Arc<Backend>]) {
+    let is_any_ready = backends.iter().any(|backend| backend.ready.load(Ordering::Relaxed));
+    for backend in backends {
+        let mut since = backend.unready_since.lock();
+        if !is_any_ready || backend.ready.load(Ordering::Relaxed) {
+            *since = None;
+        } else if since.get_or_insert_with(Instant::now).elapsed() >= UNREADY_LIMIT {
+            backend.close.notify_waiters();
+        }
+    }
+}
+
 /// The order in which to try the masters: ready ones first, then by load.
 pub(crate) fn order(backends: &[Arc<Backend>]) -> Vec<Arc<Backend>> {
     let mut order = backends.to_vec();
@@ -104,6 +140,7 @@ pub(crate) fn order(backends: &[Arc<Backend>]) -> Vec<Arc<Backend>> {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
     use tokio::time::sleep;
 
     use super::*;
@@ -115,7 +152,7 @@ mod tests {
     /// A master, which answers as `answer` says, or never.
     #[derive(Clone, Default)]
     struct Master {
-        answer: Arc<parking_lot::Mutex<Option<bool>>>,
+        answer: Arc<Mutex<Option<bool>>>,
         probes: Arc<AtomicUsize>,
     }
 
@@ -133,6 +170,22 @@ mod tests {
         *master.answer.lock() = Some(is_ready);
         tokio::spawn(backend.clone().keep_probing(master.clone()));
         (backend, master)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unready_master_loses_its_clients_only_to_a_ready_one() {
+        let (unready, _) = probed(false);
+        let (other, other_master) = probed(false);
+        let backends = [unready, other];
+        for (is_other_ready, seconds, is_closed) in [(false, 20, false), (true, 5, false), (true, 3, true)] {
+            *other_master.answer.lock() = Some(is_other_ready);
+            let closed = backends.each_ref().map(|backend| backend.close.notified());
+            for _ in 0..seconds {
+                sleep(Duration::from_secs(1)).await;
+                close_unready(&backends);
+            }
+            assert_eq!(closed.map(|closed| closed.now_or_never().is_some()), [is_closed, false]);
+        }
     }
 
     #[test]

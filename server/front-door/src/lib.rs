@@ -2,7 +2,7 @@
 //!
 //! It does not end TLS: clients' certificates reach the masters, and it needs no key. A connection goes to the ready master with the
 //! fewest connections, and to the next when that one does not answer. A master that is no longer ready gets no new connections, and
-//! keeps its old ones. Any master tells which others there are, so masters may come and go.
+//! loses its old ones after some seconds. Any master tells which others there are, so masters may come and go.
 
 mod backend;
 mod client_hello;
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use futures::future::{BoxFuture, join_all};
@@ -28,14 +28,14 @@ use tokio::sync::watch;
 use trireme_net::readiness::Probe;
 use trireme_net::tcp;
 
-use self::backend::{Backend, CountedConnection, PROBE_INTERVAL, PROBE_LIMIT, order};
+use self::backend::{Backend, CountedConnection, PROBE_INTERVAL, PROBE_LIMIT, close_unready, order};
 use self::client_hello::{ClientHello, Reply};
 
 /// Between two requests for the list of masters.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
-/// A master that does not accept a connection within this is passed over.
+/// A master that does not accept a connection within this is passed over in the first round.
 const CONNECT_LIMIT: Duration = Duration::from_millis(500);
-/// How long each master has to answer a client's first bytes, in the first round over all masters and in those after: all may be
+/// How long each master has to answer a client's first bytes, beyond its round trip, in each round over all masters: all may be
 /// short of processors. Then the connection is closed, and the client has to try again.
 const REPLY_LIMITS: [Duration; 3] = [Duration::from_millis(400), Duration::from_secs(1), Duration::from_secs(3)];
 
@@ -79,7 +79,7 @@ impl FrontDoor {
         }
     }
 
-    /// Keeps the list of masters current: any ready master has it.
+    /// Keeps the list of masters current: any ready master has it. Also moves clients away from unready masters.
     async fn discover(self: Arc<Self>) {
         let mut tick = tokio::time::interval(DISCOVERY_INTERVAL);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -88,6 +88,7 @@ impl FrontDoor {
         let mut asked: Option<(Arc<Backend>, Probe)> = None;
         loop {
             tick.tick().await;
+            close_unready(&self.backends.read());
             asked = asked.filter(|(backend, _)| is_ready(backend)).or_else(|| {
                 let backend = order(&self.backends.read()).into_iter().find(|backend| is_ready(backend))?;
                 Some((backend.clone(), Probe::new(backend.address, self.tls.clone())))
@@ -148,18 +149,23 @@ async fn forward(mut client: TcpStream, door: Arc<FrontDoor>) {
         let mut is_anyone_there = false;
         let tried = order(&door.backends.read());
         for backend in tried {
-            let connecting = tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(backend.address));
-            let Ok(Ok(mut master)) = connecting.await else {
+            let started = Instant::now();
+            let connected = tokio::time::timeout(CONNECT_LIMIT.max(limit), TcpStream::connect(backend.address)).await;
+            // Only a refusal is final: a distant master gets more time in the next round.
+            is_anyone_there |= !matches!(connected, Ok(Err(_)));
+            let Ok(Ok(mut master)) = connected else {
                 backend.ready.store(false, Ordering::Relaxed);
                 continue;
             };
-            is_anyone_there = true;
-            let _ = master.set_nodelay(true);
+            let _ = tcp::set_options(&master);
             let _counted = CountedConnection::count(&backend);
-            match client_hello.offer(&mut client, &mut master, limit).await {
+            match client_hello.offer(&mut client, &mut master, limit + started.elapsed()).await {
                 Reply::Answered => {
                     backend.carried.fetch_add(1, Ordering::Relaxed);
-                    relay::run(&mut client, &mut master).await;
+                    tokio::select! {
+                        () = relay::run(&mut client, &mut master) => {}
+                        () = backend.close.notified() => {}
+                    }
                     return;
                 }
                 // The next probe may find it ready again.

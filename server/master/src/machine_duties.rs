@@ -3,10 +3,11 @@
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 use api_rest::Api;
 use raft_node::Node;
-use raft_state::store::Store;
+use raft_state::store::{ReadLevel, Store};
 use server_network::virtual_address;
 use tokio::sync::watch;
 
@@ -26,7 +27,7 @@ pub struct Args {
 }
 
 impl Args {
-    pub(super) fn start(self, tasks: &mut Tasks, node: &Node, data_dir: &Path, api: Option<&Arc<Api>>) {
+    pub(super) fn start(self, tasks: &mut Tasks, node: &Arc<Node>, data_dir: &Path, api: Option<&Arc<Api>>) {
         let mut status = node.status();
         if let (Some(directory), Some(api)) = (self.manifests, api) {
             let (known, identity) = (status.clone(), raft_node::Identity::read(data_dir).ok().flatten());
@@ -39,7 +40,12 @@ impl Args {
         }
         if let Some(address) = self.virtual_address {
             let (sender, leads) = watch::channel(false);
-            tasks.spawn_background(virtual_address::hold(address, leads));
+            let node = node.clone();
+            let has_quorum: virtual_address::QuorumCheck = Box::new(move |limit| {
+                let node = node.clone();
+                Box::pin(async move { node.read(ReadLevel::Linearizable, Instant::now() + limit).await.is_ok() })
+            });
+            tasks.spawn_background(virtual_address::hold(address, leads, has_quorum));
             tasks.spawn_background(async move {
                 let mut leads = false;
                 while status.wait_for(|status| status.leads != leads).await.is_ok() {

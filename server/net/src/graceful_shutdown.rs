@@ -145,10 +145,23 @@ async fn stopped_for(limit: Duration, stop: &mut watch::Receiver<bool>) {
 ///
 /// # Errors
 /// When the connection breaks.
-pub async fn serve<C: GracefulConnection>(
+pub fn serve<C: GracefulConnection>(
+    connection: C,
+    protocol: Protocol,
+    stop: watch::Receiver<bool>,
+) -> impl Future<Output = Result<(), C::Error>> {
+    serve_until(connection, protocol, stop, std::future::pending())
+}
+
+/// As [`serve`], and also asks the connection to end when `close` completes.
+///
+/// # Errors
+/// When the connection breaks.
+pub async fn serve_until<C: GracefulConnection>(
     connection: C,
     protocol: Protocol,
     mut stop: watch::Receiver<bool>,
+    close: impl Future<Output = ()>,
 ) -> Result<(), C::Error> {
     let mut connection = pin!(connection);
     let is_new = *stop.borrow();
@@ -164,6 +177,7 @@ pub async fn serve<C: GracefulConnection>(
         biased;
         ended = &mut connection => return ended,
         () = closing => {}
+        () = close => {}
     }
     connection.as_mut().graceful_shutdown();
     connection.await

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use api_rest::{Identity, Status};
+use api_rest::{Identity, Status, quorum};
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::response::IntoResponse;
@@ -21,10 +21,11 @@ use axum::{Extension, Json, Router};
 use http::{Response, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
+use hyper::rt::Executor;
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use raft_node::{MASTERS_GROUP, REPLICAS_GROUP};
-use raft_state::store::BoxFuture;
+use raft_state::store::{BoxFuture, StoreStatus};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -91,19 +92,50 @@ pub struct AgentTunnels {
     /// Gets each new tunnel.
     opened: mpsc::UnboundedSender<Arc<AgentTunnel>>,
     started: Instant,
+    executor: TunnelExecutor,
+}
+
+/// Runs the tasks of tunnels until the member loses its quorum. That closes each tunnel with all its streams, so that their clients
+/// resume at another master. A tunnel that opens after the loss stays: webhooks need it as soon as the quorum is back.
+#[derive(Clone)]
+struct TunnelExecutor(watch::Receiver<StoreStatus>);
+
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for TunnelExecutor {
+    fn execute(&self, task: F) {
+        let mut status = self.0.clone();
+        let lost = async move {
+            status.wait_for(|status| status.ready).await.ok()?;
+            status.wait_for(quorum::is_lost).await.ok().map(drop)
+        };
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                Some(()) = lost => {}
+                () = task => {}
+            }
+        });
+    }
 }
 
 impl Default for AgentTunnels {
     fn default() -> Self {
-        Self::new().0
+        Self::new(watch::Sender::default().subscribe()).0
     }
 }
 
 impl AgentTunnels {
     /// No tunnels yet, and a receiver of all that open.
-    pub fn new() -> (Self, mpsc::UnboundedReceiver<Arc<AgentTunnel>>) {
+    pub fn new(status: watch::Receiver<StoreStatus>) -> (Self, mpsc::UnboundedReceiver<Arc<AgentTunnel>>) {
         let (opened, receiver) = mpsc::unbounded_channel();
-        (Self { by_node: watch::Sender::default(), opened, started: Instant::now() }, receiver)
+        (
+            Self {
+                by_node: watch::Sender::default(),
+                opened,
+                started: Instant::now(),
+                executor: TunnelExecutor(status),
+            },
+            receiver,
+        )
     }
 
     /// The route that agents dial, and that of [`AgentTunnels::path_of`].
@@ -127,7 +159,7 @@ impl AgentTunnels {
 
     /// Offers a tunnel until it closes, or the node opens another.
     async fn hold(self, node: String, has_heartbeats: bool, upgrade: OnUpgrade) -> hyper::Result<()> {
-        let mut http = http2::Builder::new(TokioExecutor::new());
+        let mut http = http2::Builder::new(self.executor.clone());
         http.timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)

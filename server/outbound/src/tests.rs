@@ -166,7 +166,8 @@ async fn ask_for_tunnel(tunnels: &AgentTunnels, user: &str) -> Response<Incoming
 
 #[tokio::test]
 async fn a_tunnel_leads_to_the_node_that_opened_it() {
-    let tunnels = AgentTunnels::default();
+    let status = tokio::sync::watch::Sender::new(raft_state::store::StoreStatus { ready: true, ..Default::default() });
+    let (tunnels, _) = AgentTunnels::new(status.subscribe());
     assert_eq!(ask_for_tunnel(&tunnels, "ann").await.status(), 403);
     let connection = hyper::upgrade::on(ask_for_tunnel(&tunnels, "system:node:n1").await).await.unwrap();
     let agent = service_fn(|request: Request<Incoming>| async {
@@ -182,4 +183,6 @@ async fn a_tunnel_leads_to_the_node_that_opened_it() {
     assert_eq!(stream.read_u8().await.unwrap(), 7);
     assert_eq!(tunnels.open("n1", "192.0.2.5", 81).await.err().unwrap().to_string(), "connection refused");
     assert!(tunnels.open("n2", "192.0.2.5", 80).await.unwrap().is_none());
+    status.send_modify(|status| status.ready = false);
+    stream.read_u8().await.expect_err("the tunnel ends with the quorum");
 }

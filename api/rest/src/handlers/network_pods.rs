@@ -20,7 +20,7 @@ use crate::request::Query;
 use crate::response::typed;
 use crate::storage::codec::decode;
 use crate::storage::read::revision;
-use crate::{Api, Status};
+use crate::{Api, Status, quorum};
 
 pub(crate) const PATH: &str = "/network/pods";
 /// Events read from the cursor at a time.
@@ -40,8 +40,11 @@ async fn list(api: &Api) -> Result<Body, Status> {
 
 fn watch(api: &Api, query: &Query) -> Result<Body, Status> {
     let after = revision(query)?.ok_or_else(|| Status::bad_request("a watch needs the resourceVersion of a list"))?;
-    let cursor =
-        api.store.watch(POD.key_prefix().as_bytes(), after).map_err(|error| Status::from_watch_error(&error))?;
+    let cursor = api
+        .store
+        .watch(POD.key_prefix().as_bytes(), after)
+        .and_then(|cursor| quorum::until_lost(&*api.store, cursor))
+        .map_err(|error| Status::from_watch_error(&error))?;
     Ok(Body::from_stream(stream::unfold(cursor, |mut cursor| async move {
         Some((Ok::<_, Infallible>(next_lines(&mut *cursor).await?), cursor))
     })))

@@ -26,7 +26,7 @@ use crate::storage::cached_forms::{enveloped, json as json_of};
 use crate::storage::codec::decode;
 use crate::storage::read::{fresh, revision};
 use crate::storage::selection_predicate::SelectionPredicate;
-use crate::{Api, Status, custom};
+use crate::{Api, Status, custom, quorum};
 
 /// Interval of bookmarks, as in kube-apiserver.
 const BOOKMARK_EVERY: Duration = Duration::from_secs(60);
@@ -116,7 +116,7 @@ pub(super) async fn begin(
         (None, None) => api.store.watch(context.prefix().as_bytes(), start),
     };
     let cursor = match cursor {
-        Ok(cursor) => cursor,
+        Ok(cursor) => quorum::until_lost(&*api.store, cursor).map_err(|error| Status::from_watch_error(&error))?,
         Err(error) => {
             return Ok(WatchStart::Refused(framed(
                 format.encoding,
@@ -272,7 +272,7 @@ impl Watcher {
                 self.open_watch.reached(batch.progress);
             }
             Err(error) => {
-                // A member that stops ends its watches without an error: clients resume on another member.
+                // A member that stops, or has no quorum, ends its watches without an error: clients resume on another member.
                 if let raft_state::store::WatchError::Compacted { .. } = &error {
                     self.pending.push_back(Pending::Error(Box::new(Status::from_watch_error(&error))));
                 }

@@ -26,8 +26,9 @@ use trireme_outbound::{AgentTunnel, AgentTunnels};
 
 /// A node that has sent no heartbeat for so long is suspected. It sends one every second.
 const SILENCE: Duration = Duration::from_millis(1500);
-/// Peers and other masters answer within this, or do not count. A peer's probe takes 700 ms.
-const ANSWER_LIMIT: Duration = Duration::from_millis(950);
+/// Peers and other masters answer within this, or do not count. A peer's probe takes 700 ms and a round trip; the first question to a
+/// master takes four round trips.
+const ANSWER_LIMIT: Duration = Duration::from_millis(1300);
 /// Between two looks at a suspected node, and at a new one that has no peers.
 const PAUSE: Duration = Duration::from_millis(500);
 /// Between two looks at a node that its peers have never reached, and of a follower at a tunnel that may have ended.

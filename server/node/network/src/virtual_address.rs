@@ -1,6 +1,7 @@
 //! The virtual address of the API: the master that leads has it on its link, and tells the neighbours by gratuitous ARP.
 //!
-//! The address has a lifetime that the holder extends, so the kernel takes it from a master that is killed or hangs.
+//! The address has a lifetime that the holder extends, so the kernel takes it from a master that is killed or hangs. A leader that is
+//! cut off keeps the address for some seconds, but stops announcing it at once, so the neighbours use its successor.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -18,6 +19,9 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// Two extensions may be missed.
 const LIFETIME_S: u32 = 3;
 
+/// Whether a quorum confirms this master's leadership within the given time.
+pub type QuorumCheck = Box<dyn Fn(Duration) -> BoxFuture<'static, bool> + Send + Sync>;
+
 /// The link of this machine whose subnet has the address.
 ///
 /// # Errors
@@ -32,10 +36,10 @@ pub fn link_of(address: Ipv4Addr) -> Result<String> {
 
 /// Holds the address while `leads` is true. A failure is logged and tried again: the link may come later.
 #[inline(never)] // Boxed, to be compiled in this crate alone.
-pub fn hold(address: Ipv4Addr, mut leads: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
+pub fn hold(address: Ipv4Addr, mut leads: watch::Receiver<bool>, has_quorum: QuorumCheck) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         while leads.wait_for(|leads| *leads).await.is_ok() {
-            if let Err(error) = hold_while_leading(address, &mut leads).await {
+            if let Err(error) = hold_while_leading(address, &mut leads, &has_quorum).await {
                 tracing::error!("this master cannot hold {address}: {error:#}");
                 tokio::time::sleep(PERIOD).await;
             }
@@ -43,15 +47,32 @@ pub fn hold(address: Ipv4Addr, mut leads: watch::Receiver<bool>) -> BoxFuture<'s
     })
 }
 
-async fn hold_while_leading(address: Ipv4Addr, leads: &mut watch::Receiver<bool>) -> Result<()> {
+async fn hold_while_leading(
+    address: Ipv4Addr,
+    leads: &mut watch::Receiver<bool>,
+    has_quorum: &QuorumCheck,
+) -> Result<()> {
     let (name, netlink) = (link_of(address)?, Netlink::open()?);
     let (link, arp) = (netlink.index(&name).await?, ArpSocket::open(&name)?);
     tracing::info!(link = name, "taking the virtual address {address}");
+    netlink.lease_address(link, IpAddr::V4(address), LIFETIME_S).await?;
+    arp.announce(address)?;
+    let mut tick = tokio::time::interval_at(tokio::time::Instant::now() + PERIOD, PERIOD);
+    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
+        let check = async {
+            tick.tick().await;
+            has_quorum(PERIOD).await
+        };
+        let is_confirmed = tokio::select! {
+            biased;
+            _ = leads.wait_for(|leads| !leads) => break,
+            is_confirmed = check => is_confirmed,
+        };
         netlink.lease_address(link, IpAddr::V4(address), LIFETIME_S).await?;
-        arp.announce(address)?;
-        if tokio::time::timeout(PERIOD, leads.wait_for(|leads| !leads)).await.is_ok() {
-            return netlink.delete_address(IpAddr::V4(address)).await;
+        if is_confirmed {
+            arp.announce(address)?;
         }
     }
+    netlink.delete_address(IpAddr::V4(address)).await
 }

@@ -34,6 +34,10 @@ impl CatchUpGate {
         Self(Some(status))
     }
 
+    pub(crate) fn lacks_quorum(&self) -> bool {
+        self.0.as_ref().is_some_and(|status| api_rest::quorum::is_lost(&status.borrow()))
+    }
+
     pub(crate) fn holds(&self, path: &str) -> bool {
         let is_below =
             |open: &&str| path.strip_prefix(open).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));

@@ -6,9 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
+use api_rest::access::cross_site_refusal;
+use axum::Router;
 use axum::body::Body;
 use axum::response::Response;
+use futures::FutureExt;
 use futures::future::BoxFuture;
+use http::{HeaderValue, StatusCode, Version, header};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -16,8 +20,9 @@ use hyper_util::server::conn::auto::Builder;
 use raft_node::Revocations;
 use server_wire::rewrite::long_uri::{self, LongUriRewriter};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_rustls::TlsAcceptor;
+use tower::ServiceExt;
 use trireme_net::cork::cork;
 use trireme_net::graceful_shutdown::{self, LastAnswer, first_bytes};
 use trireme_net::{is_grpc, tcp};
@@ -27,7 +32,6 @@ use crate::client_authentication::ServerTls;
 use crate::connection_identity::ConnectionIdentity;
 use crate::containment::{self, StreamExecutor};
 use crate::drained_body::DrainedBody;
-use crate::routes::Routes;
 use crate::write_batching::OpenStreams;
 
 /// A client that does not finish its handshake within this is dropped.
@@ -45,6 +49,10 @@ const HTTP2_CANCELLED_MAX: usize = 1000;
 /// the server is, the client's next request may be lost.
 const HTTP1_IDLE_LIMIT: Duration = Duration::from_secs(100);
 
+/// A master without a quorum closes an HTTP/2 connection this long after a refusal. Requests that the client has sent meanwhile get
+/// their answers, and its retry after `Retry-After: 1` opens a new connection.
+const REDIRECT_DELAY: Duration = Duration::from_millis(500);
+
 /// Binds the API port.
 pub async fn bind(address: SocketAddr) -> Result<TcpListener> {
     TcpListener::bind(address).await.with_context(|| format!("listening on {address} (API)"))
@@ -57,13 +65,13 @@ pub fn serve(
     tls: watch::Receiver<Arc<dyn ServerTls>>,
     revocations: Revocations,
     gate: CatchUpGate,
-    routes: Routes,
+    router: Router,
     stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let connections = graceful_shutdown::accept(listener, stop.clone(), |socket| {
             let tls = tls.borrow().clone();
-            connection(socket, tls, revocations.clone(), gate.clone(), routes.clone(), stop.clone())
+            connection(socket, tls, revocations.clone(), gate.clone(), router.clone(), stop.clone())
         });
         connections.await.drain(DRAIN_LIMIT).await;
     })
@@ -74,7 +82,7 @@ async fn connection(
     tls: Arc<dyn ServerTls>,
     revocations: Revocations,
     gate: CatchUpGate,
-    routes: Routes,
+    router: Router,
     mut stop: watch::Receiver<bool>,
 ) -> Result<()> {
     tcp::set_options(&socket)?;
@@ -83,7 +91,8 @@ async fn connection(
     let (mut stream, client) = ConnectionIdentity::of(stream, &*tls, &revocations);
     let Some((protocol, first)) = first_bytes(&mut stream, HTTP1_IDLE_LIMIT, &mut stop).await? else { return Ok(()) };
     let last_answer = LastAnswer::new(protocol, &stop);
-    let service = Arc::new(Service { routes, gate, address, client, last_answer });
+    let service = Arc::new(Service { router, gate, address, client, last_answer, refused: Notify::new() });
+    let redirect = service.clone().redirect_due();
     let service = service_fn(move |request| service.clone().respond(request));
     let streams = OpenStreams::default();
     let mut builder = Builder::new(StreamExecutor(streams.clone()));
@@ -106,24 +115,27 @@ async fn connection(
     let stream = TokioIo::new(LongUriRewriter::new(stream, first));
     let connection = builder.serve_connection_with_upgrades(stream, service).into_owned();
     streams
-        .batch_writes(cork.run(graceful_shutdown::serve(connection, protocol, stop)))
+        .batch_writes(cork.run(graceful_shutdown::serve_until(connection, protocol, stop, redirect)))
         .await
         .map_err(|error| anyhow!(error))
 }
 
 /// What the requests of one connection share.
 struct Service {
-    routes: Routes,
+    router: Router,
     gate: CatchUpGate,
     address: SocketAddr,
     client: ConnectionIdentity,
     last_answer: LastAnswer,
+    /// Notified when an HTTP/2 request is refused for lack of a quorum.
+    refused: Notify,
 }
 
 impl Service {
     /// hyper copies this future several times, so it is kept small.
     async fn respond(self: Arc<Self>, mut request: http::Request<Incoming>) -> Result<Response, Infallible> {
         let is_grpc = is_grpc(&request);
+        let version = request.version();
         // Before the request gets its identity: the certificate may turn out to be revoked.
         if self.gate.holds(request.uri().path())
             && let Some(refusal) = Box::pin(self.gate.clone().refusal(is_grpc)).await
@@ -138,24 +150,54 @@ impl Service {
                 request.extensions_mut().insert(api_rest::LongQuery(query));
             }
             api_rest::plain_path(&mut request);
-            self.routes.respond(request.map(|body| Body::new(DrainedBody(Body::new(body)))))
+            let request = request.map(|body| Body::new(DrainedBody(Body::new(body))));
+            match cross_site_refusal(&request) {
+                Some(refusal) => std::future::ready(refusal).boxed(),
+                None => self.router.clone().oneshot(request).map(|Ok(response)| response).boxed(),
+            }
         })
         .await;
         self.last_answer.mark(&mut response);
+        // A load balancer can send the client to another master only on a new connection.
+        if is_unavailable(&response, is_grpc) && self.gate.lacks_quorum() {
+            if version == Version::HTTP_2 {
+                self.refused.notify_one();
+            } else {
+                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
+        }
         Ok(response)
     }
+
+    /// Waits until the client should connect to another master.
+    async fn redirect_due(self: Arc<Self>) {
+        loop {
+            self.refused.notified().await;
+            tokio::time::sleep(REDIRECT_DELAY).await;
+            if self.gate.lacks_quorum() {
+                return;
+            }
+        }
+    }
+}
+
+fn is_unavailable(response: &Response, is_grpc: bool) -> bool {
+    if is_grpc && let Some(code) = response.headers().get("grpc-status") {
+        return tonic::Code::from_bytes(code.as_bytes()) == tonic::Code::Unavailable;
+    }
+    response.status() == StatusCode::SERVICE_UNAVAILABLE
 }
 
 #[cfg(test)]
 mod tests {
     use std::future::ready;
 
-    use axum::Router;
     use axum::routing::get;
     use bytes::Bytes;
     use http_body_util::{BodyExt, Empty};
     use hyper::client::conn::http2;
     use hyper_util::rt::TokioExecutor;
+    use raft_state::store::StoreStatus;
     use rustls::pki_types::ServerName;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio_rustls::TlsConnector;
@@ -175,6 +217,7 @@ mod tests {
         address: SocketAddr,
         ca_pem: String,
         stop: watch::Sender<bool>,
+        status: watch::Sender<StoreStatus>,
         ended: tokio::task::JoinHandle<()>,
     }
 
@@ -188,15 +231,17 @@ mod tests {
             let address = listener.local_addr().unwrap();
             let stop = watch::Sender::new(false);
             let router = Router::new().route("/", get(|| ready("here"))).route("/panic", get(panics));
+            let router = router.route("/unavailable", get(|| ready(StatusCode::SERVICE_UNAVAILABLE)));
+            let status = watch::Sender::new(StoreStatus { ready: true, ..StoreStatus::default() });
             let ended = tokio::spawn(serve(
                 listener,
                 config,
                 Revocations::default(),
-                CatchUpGate::default(),
-                router.into(),
+                CatchUpGate::of(status.subscribe()),
+                router,
                 stop.subscribe(),
             ));
-            Self { address, ca_pem: authority.cert_pem, stop, ended }
+            Self { address, ca_pem: authority.cert_pem, stop, status, ended }
         }
 
         /// A connection whose handshake is over.
@@ -233,6 +278,24 @@ mod tests {
         let answers = last_answer(&mut stream).await;
         assert!(answers.starts_with("HTTP/1.1 500") && answers.contains("InternalError"), "{answers}");
         assert!(answers.ends_with("here"), "{answers}");
+    }
+
+    #[tokio::test]
+    async fn a_503_closes_the_connection_only_without_a_quorum() {
+        let server = Server::start().await;
+        for has_quorum in [true, false] {
+            server.status.send_modify(|status| status.ready = has_quorum);
+            let mut stream = server.connect(b"http/1.1").await;
+            let requests = b"GET /unavailable HTTP/1.1\r\n\r\nGET / HTTP/1.1\r\nconnection: close\r\n\r\n";
+            stream.write_all(requests).await.unwrap();
+            assert_eq!(last_answer(&mut stream).await.ends_with("here"), has_quorum);
+        }
+        let stream = TokioIo::new(server.connect(b"h2").await);
+        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await.unwrap();
+        let connection = tokio::spawn(connection);
+        let request = http::Request::get("https://localhost/unavailable").body(Empty::<Bytes>::new()).unwrap();
+        assert_eq!(sender.send_request(request).await.unwrap().status(), 503);
+        tokio::time::timeout(HANDSHAKE_LIMIT, connection).await.expect("closed").unwrap().expect("an orderly end");
     }
 
     #[tokio::test]

@@ -10,5 +10,4 @@ mod containment;
 mod drained_body;
 pub mod https_server;
 pub mod middleware;
-pub mod routes;
 mod write_batching;

@@ -19,14 +19,6 @@ pub fn impersonate(router: Router) -> Router {
     router.layer(from_fn(api_rest::impersonated))
 }
 
-/// Refuses requests that a page of another site makes a browser send.
-pub fn refuse_cross_site(router: Router) -> Router {
-    router.layer(from_fn(async |request: Request, next: Next| match api_rest::access::cross_site_refusal(&request) {
-        Some(refusal) => refusal,
-        None => next.run(request).await,
-    }))
-}
-
 /// Traces the requests that the sampler chooses.
 pub fn trace(router: Router, sampler: TraceSampler) -> Router {
     router.layer(from_fn_with_state(Arc::new(sampler), trace_request))

@@ -12,7 +12,7 @@ const APPLIED: &str = "trireme-applied";
 const COMPACTED: &str = "trireme-compacted-revision";
 
 /// The message of a stream that ends because its master stops.
-const STOPPING: &str = "this member is stopping; go on at another";
+const STOPPING: &str = "this member is stopping or has no quorum; resume at another";
 
 /// Marks a failure as one that changed nothing.
 pub(super) fn mark_not_applied(mut status: Status) -> Status {
@@ -43,7 +43,7 @@ pub(super) fn from_propose_error(error: &ProposeError) -> Status {
     match error {
         ProposeError::NotApplied(rejection) => mark_not_applied(match rejection {
             Rejection::DeadlineExceeded => Status::deadline_exceeded(text),
-            Rejection::Stopping(_) => Status::unavailable(text),
+            Rejection::Stopping(why) => Status::unavailable(format!("cannot write: {why}")),
             Rejection::ReadOnly(_) => Status::resource_exhausted(text),
             Rejection::TooLarge { .. } => Status::invalid_argument(text),
         }),
@@ -65,7 +65,7 @@ pub(super) fn from_read_error(error: &ReadError) -> Status {
     match error {
         ReadError::DeadlineExceeded { .. } => Status::deadline_exceeded(error.to_string()),
         ReadError::Compacted { requested, floor } => compacted(*requested, *floor),
-        ReadError::Stopping(_) => Status::unavailable(error.to_string()),
+        ReadError::Stopping(why) => Status::unavailable(format!("cannot read: {why}")),
     }
 }
 

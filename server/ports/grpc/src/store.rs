@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use raft_node::Node;
-use raft_state::store::{Cursor, EventBatch, ReadLevel, Store};
+use raft_state::store::{Cursor, EventBatch, PastRead, ReadLevel, Store};
 use raft_state::{Command, Event, KeyRange, Outcome, RangeEnd, Snapshot};
 use tonic::{Request, Response, Status};
 
@@ -26,24 +26,34 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 const REGISTRY: &[u8] = b"/registry/";
 /// The service.
 pub(super) struct Service {
-    node: Arc<Node>,
+    store: Arc<dyn Store>,
     registry_is_free: bool,
 }
 
 impl Service {
     pub(super) fn new(node: Arc<Node>, registry_is_free: bool) -> Self {
-        Self { node, registry_is_free }
+        Self { store: api_rest::quorum::fail_fast(node), registry_is_free }
     }
 
-    async fn read(&self, freshness: Option<v1::Freshness>, until: Instant) -> Result<Snapshot, Status> {
+    /// A snapshot in which the first `limit` of the keys are as fresh as requested.
+    async fn read(
+        &self,
+        freshness: Option<v1::Freshness>,
+        keys: KeyRange,
+        limit: usize,
+        until: Instant,
+    ) -> Result<Snapshot, Status> {
         use v1::freshness::Level;
         let level = match freshness.and_then(|f| f.level) {
             None | Some(Level::Local(false)) => ReadLevel::Linearizable,
-            Some(Level::Local(true)) => return Ok(self.node.snapshot()),
+            Some(Level::Local(true)) => return Ok(self.store.snapshot()),
             Some(Level::AtLeast(revision)) => ReadLevel::AtLeast(revision),
-            Some(Level::Exact(revision)) => ReadLevel::Exact(revision),
+            Some(Level::Exact(revision)) => {
+                let past = self.store.read_past(PastRead { revision, keys, limit }, until).await;
+                return past.map(|past| past.snapshot).map_err(|error| status::from_read_error(&error));
+            }
         };
-        self.node.read(level, until).await.map_err(|error| status::from_read_error(&error))
+        self.store.read(level, until).await.map_err(|error| status::from_read_error(&error))
     }
 }
 
@@ -58,7 +68,7 @@ impl v1::store_server::Store for Service {
         if request.key.is_empty() {
             return Err(Status::invalid_argument("no key is empty"));
         }
-        let snapshot = self.read(request.freshness, until).await?;
+        let snapshot = self.read(request.freshness, KeyRange::one(request.key.clone()), 1, until).await?;
         let found = snapshot.get(&request.key).map(entry);
         Ok(Response::new(v1::GetResponse { revision: snapshot.revision(), entry: found }))
     }
@@ -67,8 +77,10 @@ impl v1::store_server::Store for Service {
         let until = deadline(request.metadata());
         let request = request.into_inner();
         let keys = range(request.keys)?;
-        let snapshot = self.read(request.freshness, until).await?;
         let left = if request.limit == 0 { u64::MAX } else { request.limit };
+        // One more key tells whether there are more.
+        let limit = usize::try_from(left).unwrap_or(usize::MAX).saturating_add(1);
+        let snapshot = self.read(request.freshness, keys.clone(), limit, until).await?;
         let listing = Listing { snapshot, keys: Some(keys), left, keys_only: request.keys_only };
         Ok(Response::new(stream::iter(listing).map(Ok).boxed()))
     }
@@ -84,9 +96,13 @@ impl v1::store_server::Store for Service {
         };
         let after = match request.after {
             Some(after) => after,
-            None => self.read(None, until).await?.revision(),
+            None => self.read(None, keys.clone(), 0, until).await?.revision(),
         };
-        let cursor = self.node.watch(&prefix, after).map_err(|error| status::from_watch_error(&error))?;
+        let cursor = self
+            .store
+            .watch(&prefix, after)
+            .and_then(|cursor| api_rest::quorum::until_lost(&*self.store, cursor))
+            .map_err(|error| status::from_watch_error(&error))?;
         let begin = v1::WatchResponse { events: Vec::new(), progress: after };
         let watch = Watch { cursor, keys, with_previous: request.with_previous, progress: after, sent: Instant::now() };
         let changes = stream::try_unfold(watch, |mut watch| async move {
@@ -106,7 +122,7 @@ impl v1::store_server::Store for Service {
         if !self.registry_is_free && txn.writes_to(&KeyRange::prefix(REGISTRY.into())) {
             return Err(Status::permission_denied("keys below /registry/ are written through the Kubernetes API"));
         }
-        let proposed = self.node.propose(vec![Command::EtcdTxn(txn)], until).await;
+        let proposed = self.store.propose(vec![Command::EtcdTxn(txn)], until).await;
         match proposed.map_err(|error| status::from_propose_error(&error))?.into_iter().next() {
             Some(Outcome::Txn { revision, succeeded, responses }) => {
                 Ok(Response::new(txn::written(revision, succeeded, &responses)))

@@ -102,8 +102,9 @@ async fn stop_without_quorum_duplicates_no_create() -> Result<()> {
     for other in &others {
         cluster.kill(&name(*other))?;
     }
-    // The connection answers in order of arrival: after this, the requests before it have begun.
-    while client.get("/readyz").await?.status.is_success() {
+    // The connection answers in order of arrival: after this, the requests before it have begun. A master without a quorum
+    // closes the connection once it has refused them.
+    while client.get("/readyz").await.is_ok_and(|reply| reply.status.is_success()) {
         ensure!(begun.elapsed() < TIMEOUT, "ready without a quorum");
     }
     cluster.signal(&name(leader), Signal::TERM)?;
@@ -139,4 +140,23 @@ async fn stop_without_quorum_duplicates_no_create() -> Result<()> {
     let again = ends.iter().filter(|(number, end)| **number >= EACH && **end == FinalAnswer::Created).count();
     ensure!(again == EACH, "{ends:?}");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn master_without_quorum_ends_watches_and_answers_503() -> Result<()> {
+    let cluster = Cluster::up(3, 0)?;
+    let client = cluster.client(0).await?;
+    let list = client.get(CONFIG_MAPS).await?.success()?;
+    let version = list["metadata"]["resourceVersion"].as_str().context("a version")?;
+    let paths = [CONFIG_MAPS, "/network/pods"].map(|path| format!("{path}?watch=true&resourceVersion={version}"));
+    let watches = [client.watch(&paths[0]).await?, client.watch(&paths[1]).await?];
+    cluster.kill("m2")?;
+    cluster.kill("m3")?;
+    for (mut watch, path) in watches.into_iter().zip(paths) {
+        while tokio::time::timeout(TIMEOUT, watch.next()).await.context("the watch stays open")??.is_some() {}
+        assert_eq!(cluster.client(0).await?.get(&path).await?.status, 503, "{path}");
+    }
+    assert_eq!(cluster.client(0).await?.get(CONFIG_MAPS).await?.status, 503);
+    assert_eq!(cluster.client(0).await?.post(CONFIG_MAPS, &json!({"metadata": {"name": "a"}})).await?.status, 503);
+    cluster.client(0).await?.get(&format!("{CONFIG_MAPS}?resourceVersion=0")).await?.ok()
 }
