@@ -58,6 +58,10 @@ const CACHE_BYTES: usize = 2 << 20;
 /// syncs of the log.
 pub(crate) const WRITE_BACK_BYTES: u64 = 1 << 20;
 
+/// Writes stop when this many memtables wait for their flush. A flush makes about eight syncs, which take seconds on a slow disk, and
+/// a burst of large values must not wait for them. A disk that keeps up needs two.
+pub(crate) const MEMTABLES_MAX: i32 = 8;
+
 /// Table options with a small block cache.
 pub(crate) fn small_cache() -> rocksdb::BlockBasedOptions {
     let mut tables = rocksdb::BlockBasedOptions::default();

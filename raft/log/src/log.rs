@@ -19,7 +19,7 @@ use crate::tail_marker::TailMarker;
 use crate::wal::prefill::{self, Prefill};
 use crate::{Error, codec, data_folder, database, repair, wal};
 
-/// Size of each of the two memtables. Small ones bound the memory of a member.
+/// Size of a memtable. Small ones bound the memory of a member.
 const WRITE_BUFFER_BYTES: usize = 4 << 20;
 
 /// What the write-ahead log holds beside a batch: the number of the write, and a header.
@@ -90,7 +90,7 @@ fn options() -> Options {
     options.set_compression_type(DBCompressionType::None);
     options.set_block_based_table_factory(&database::small_cache());
     options.set_write_buffer_size(WRITE_BUFFER_BYTES);
-    options.set_max_write_buffer_number(2);
+    options.set_max_write_buffer_number(database::MEMTABLES_MAX);
     // Many small files are cheap here: only lagging followers read from them.
     options.set_level_zero_file_num_compaction_trigger(16);
     options.set_level_zero_slowdown_writes_trigger(40);

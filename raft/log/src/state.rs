@@ -25,7 +25,7 @@ use crate::state_format::{
 };
 use crate::{Error, codec, data_folder, version_reader, wal};
 
-/// Size of each of the two memtables. Small ones bound the memory of a member.
+/// Size of a memtable. Small ones bound the memory of a member.
 const WRITE_BUFFER_BYTES: usize = 4 << 20;
 
 /// About what a write adds to a batch beside its version: its change in the history, and its outcome.
@@ -64,6 +64,7 @@ fn options() -> Options {
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_block_based_table_factory(&database::small_cache());
     options.set_write_buffer_size(WRITE_BUFFER_BYTES);
+    options.set_max_write_buffer_number(database::MEMTABLES_MAX);
     // Versions are written in ascending order, and read at a start: compacting their tables early gains nothing.
     options.set_level_zero_file_num_compaction_trigger(12);
     options.set_level_zero_slowdown_writes_trigger(40);

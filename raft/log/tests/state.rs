@@ -32,9 +32,13 @@ impl World {
     }
 
     fn run(&mut self, command: Command) -> Outcome {
+        self.run_as(self.index + 1, command)
+    }
+
+    fn run_as(&mut self, sequence: u64, command: Command) -> Outcome {
         self.index += 1;
-        let id = CommandId { boot: 3, sequence: self.index };
-        let applied = self.state.apply(&[SequencedCommand { id, low_water: self.index.saturating_sub(2), command }]);
+        let id = CommandId { boot: 3, sequence };
+        let applied = self.state.apply(&[SequencedCommand { id, low_water: sequence.saturating_sub(2), command }]);
         let mark = LastApplied { index: self.index, log_id: vec![1, 2], membership: vec![3] };
         self.store.write(&applied.delta, &mark).unwrap();
         if let Some((_, to)) = applied.delta.compacted
@@ -102,11 +106,11 @@ fn a_retry_is_known_after_a_restart() {
     drop(world);
     let (mut world, applied) = World::open(folder.path());
     let revision = world.state.snapshot().revision();
-    world.index = applied.index - 1; // the last command again
-    let retried = world.run(Command::OpenEpoch { holder: 1 });
+    // The last command again.
+    let retried = world.run_as(applied.index, Command::OpenEpoch { holder: 1 });
     assert_eq!(retried, Outcome::Done { revision });
-    world.index = 4; // long forgotten
-    assert!(matches!(world.run(Command::OpenEpoch { holder: 1 }), Outcome::Refused(_)));
+    // Long forgotten.
+    assert!(matches!(world.run_as(5, Command::OpenEpoch { holder: 1 }), Outcome::Refused(_)));
 }
 
 /// The outcomes of an entry share one record: some of them can be dropped while others are kept.
