@@ -18,7 +18,10 @@ use jepsen::nemeses::nemesis::Nemesis;
 use jepsen::progress::{print, summary};
 use jepsen::runner::{self, RoundPlan};
 use jepsen::workloads::workload::Workload;
-use jepsen::{nemeses, planted, report, workloads};
+use jepsen::{lasting, nemeses, planted, report, workloads};
+
+/// A full run adds one round under lasting conditions, which takes about a minute, for each ten minutes of faults.
+const SECONDS_PER_LASTING_ROUND: u64 = 600;
 
 /// Runs a cluster of real processes under faults, and checks what its clients saw.
 #[derive(Parser)]
@@ -61,6 +64,9 @@ struct Arguments {
     /// Only the workloads and planted bugs of `./x test`.
     #[arg(long, conflicts_with = "workload")]
     sample: bool,
+    /// Runs only this many rounds under lasting conditions for each cluster size, with consecutive seeds.
+    #[arg(long, value_name = "ROUNDS", conflicts_with_all = ["loopback", "compose", "latency", "planted", "sample", "workload", "nemesis"])]
+    lasting: Option<u64>,
     /// Keeps the cluster's folder with its logs and data.
     #[arg(long)]
     keep: bool,
@@ -189,9 +195,14 @@ async fn run(arguments: Arguments, isolated: Result<()>) -> Result<usize> {
         planted::run(Some(bug.as_str()).filter(|bug| *bug != "all"), arguments.sample, &create, disks).await?;
         return Ok(0);
     }
+    let can_emulate = disks && isolated.is_ok();
+    if let Some(rounds) = arguments.lasting {
+        ensure!(can_emulate, "--lasting needs network namespaces and FUSE: run it as root");
+        return lasting::run(seed, rounds, &sizes, arguments.keep).await;
+    }
     let etcd = binary::serves_etcd()?;
     let mut anomalies = 0;
-    for masters in sizes {
+    for &masters in &sizes {
         print(&format!("seed {seed}, {masters} masters, {:.0} s", length.as_secs_f64()));
         let site = site(masters, seed, &arguments, &isolated)?;
         let nemeses = chosen(&arguments.nemesis, nemeses::ALL, nemeses::find)?;
@@ -223,6 +234,10 @@ async fn run(arguments: Arguments, isolated: Result<()>) -> Result<usize> {
         }
         ensure!(!result.record.ops.is_empty(), "no client made a call: the round shows nothing");
         anomalies += result.anomalies();
+    }
+    if can_emulate && !arguments.sample && arguments.workload.is_empty() && arguments.nemesis.is_empty() {
+        let rounds = length.as_secs().div_ceil(SECONDS_PER_LASTING_ROUND);
+        anomalies += lasting::run(seed, rounds, &sizes, arguments.keep).await?;
     }
     Ok(anomalies)
 }

@@ -72,6 +72,7 @@ pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
         nodes: plan.workloads.iter().map(|workload| workload.nodes).max().unwrap_or(0),
         site: plan.site.clone(),
         disks: plan.disks,
+        sync_delay: Duration::ZERO,
         etcd: plan.workloads.iter().any(|workload| workload.uses_etcd)
             || plan.nemeses.iter().any(|nemesis| nemesis.requires == Requirement::Etcd),
         clocks: plan.nemeses.iter().any(|nemesis| nemesis.requires == Requirement::Clock),

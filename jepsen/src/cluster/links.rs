@@ -18,6 +18,8 @@ pub struct Link {
     pub delay_min: Duration,
     /// The longest delay of a packet. When it differs from the shortest, packets are reordered.
     pub delay_max: Duration,
+    /// Its bandwidth; `None` for no limit.
+    pub mbit_per_s: Option<u32>,
 }
 
 /// The links between all masters. Clients' links have no faults.

@@ -30,6 +30,8 @@ pub use site::{Containers, Loopback, Site, name};
 
 /// How long a master may take from its start until it serves.
 pub const SERVING_LIMIT: Duration = Duration::from_secs(30);
+/// More syncs than a first start makes one after the other, mostly to create its databases.
+const SYNCS_OF_A_START: u32 = 100;
 /// How long a master may take from SIGTERM until it exits: longer than transferring leadership and draining take.
 pub const STOP_LIMIT: Duration = Duration::from_secs(20);
 /// How long a master may take to answer a request for its status.
@@ -45,6 +47,8 @@ pub struct Options {
     pub site: Arc<dyn Site>,
     /// Whether each master has a simulated disk.
     pub disks: bool,
+    /// How long each sync of those disks takes.
+    pub sync_delay: Duration,
     /// Whether masters serve etcd's API.
     pub etcd: bool,
     /// Whether the test can set the masters' wall clocks, which makes every read of a clock slower.
@@ -95,7 +99,7 @@ impl Cluster {
     pub async fn start(options: Options) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("trireme-chaos-").tempdir()?;
         let folder = if options.keep { Folder::Kept(folder.keep()) } else { Folder::Temporary(folder) };
-        let Options { masters, nodes, site, environment, disks, etcd, clocks, .. } = options;
+        let Options { masters, nodes, site, environment, disks, etcd, clocks, sync_delay, .. } = options;
         let admin = folder.path().join("admin");
         if let Some(containers) = site.containers() {
             containers.up(&environment, etcd, &admin)?;
@@ -120,6 +124,7 @@ impl Cluster {
             processes: (0..=masters).map(|_| Mutex::new(None)).collect(),
             agent: Mutex::new(None),
         };
+        cluster.disks.iter().for_each(|disk| disk.set_sync_delay(sync_delay));
         for index in 0..=masters {
             cluster.set_clock(index, 0.0)?;
         }
@@ -127,7 +132,7 @@ impl Cluster {
             cluster.launch(index)?;
         }
         for index in 0..masters {
-            cluster.wait_ready(index, SERVING_LIMIT).await?;
+            cluster.wait_ready(index, SERVING_LIMIT + SYNCS_OF_A_START * sync_delay).await?;
         }
         // Two of five containers join the others, and are learners first.
         for index in 0..masters {

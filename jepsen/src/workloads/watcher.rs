@@ -51,7 +51,7 @@ async fn watch(
         }
         anyhow::Ok(())
     };
-    // A master without a quorum keeps its watches open: every watch is given up after a while.
+    // A paused master keeps its watches open: every watch is given up after a while.
     let limit = Duration::from_secs(3);
     let broke = tokio::select! {
         watched = tokio::time::timeout(limit, watching) => !matches!(watched, Ok(Ok(()))),

@@ -18,7 +18,7 @@ use super::files::{Body, Content, FileError, Files, Folder, Inode};
 /// The kernel caches nothing: a loss of power changes files without its knowledge.
 const TTL: Duration = Duration::ZERO;
 /// Several, so that a slow sync does not block other requests.
-const THREADS: usize = 4;
+const THREADS: usize = 6;
 const BLOCK: u32 = 4096;
 /// The number of links that is reported for every file. The kernel decrements its copy at each unlink, and refuses to
 /// link a file whose copy has reached 0: so the number is larger than the number of unlinks that can come together.
@@ -87,8 +87,9 @@ impl Mount {
     fn sync(&self, ino: INodeNo, reply: ReplyEmpty) {
         let begun = Instant::now();
         // Checked again and again: when the delay ends, syncs that wait end too.
-        while begun.elapsed() < *self.0.sync_delay.lock() {
-            std::thread::sleep(TICK);
+        let left = || self.0.sync_delay.lock().checked_sub(begun.elapsed());
+        while let Some(left) = left() {
+            std::thread::sleep(TICK.min(left));
         }
         answer(reply, self.0.files.lock().sync(ino.0));
     }

@@ -2,7 +2,7 @@
 //! delays them.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::fs::File;
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -21,6 +21,8 @@ use crate::common::random::seeded;
 const PACKET_BYTES_MAX: usize = 16 * 1024;
 /// How often a relay without traffic checks whether it has to end.
 const IDLE: Duration = Duration::from_millis(50);
+/// A link with limited bandwidth drops a packet that would wait longer than this, as a router with an ordinary buffer does.
+const QUEUE_MAX: Duration = Duration::from_millis(50);
 
 /// A thread that relays until this value is dropped.
 pub(super) struct Relay {
@@ -32,7 +34,14 @@ impl Relay {
     /// Starts to relay between these devices, by the addresses that they serve.
     pub(super) fn start(ends: Vec<([u8; 4], File)>, links: Arc<Links>, seed: u64) -> Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
-        let mut switch = Switch { ends, links, random: seeded(seed, "relay"), delayed: BinaryHeap::new(), number: 0 };
+        let mut switch = Switch {
+            ends,
+            links,
+            random: seeded(seed, "relay"),
+            delayed: BinaryHeap::new(),
+            number: 0,
+            busy_until: BTreeMap::new(),
+        };
         let stopped = stop.clone();
         let thread = std::thread::Builder::new().name("relay".to_owned()).spawn(move || {
             while !stopped.load(Ordering::Acquire) {
@@ -61,6 +70,8 @@ struct Switch {
     random: StdRng,
     delayed: BinaryHeap<DelayedPacket>,
     number: u64,
+    /// When each link with limited bandwidth will have sent its queue.
+    busy_until: BTreeMap<(usize, usize), Instant>,
 }
 
 impl Switch {
@@ -108,15 +119,25 @@ impl Switch {
         if link.cut || self.random.random_ratio(link.lost_permille.min(1000), 1000) {
             return;
         }
+        let now = Instant::now();
+        let mut sent = now;
+        if let Some(mbit_per_s) = link.mbit_per_s {
+            let busy_until = self.busy_until.entry((from, to)).or_insert(now);
+            if *busy_until > now + QUEUE_MAX {
+                return;
+            }
+            sent = now.max(*busy_until) + Duration::from_micros(packet.len() as u64 * 8) / mbit_per_s;
+            *busy_until = sent;
+        }
         let copies = if self.random.random_ratio(link.duplicated_permille.min(1000), 1000) { 2 } else { 1 };
         for _ in 0..copies {
-            if link.delay_max.is_zero() {
+            if link.delay_max.is_zero() && sent == now {
                 self.deliver(to, packet);
                 continue;
             }
             let delay = self.random.random_range(link.delay_min..=link.delay_max);
             self.number += 1;
-            self.delayed.push(Reverse((Instant::now() + delay, self.number, to, packet.to_vec())));
+            self.delayed.push(Reverse((sent + delay, self.number, to, packet.to_vec())));
         }
     }
 
