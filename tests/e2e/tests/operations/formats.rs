@@ -18,6 +18,10 @@ use tests_e2e::cluster::{Cluster, binary};
 
 /// Controllers act within a second; this is for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// Builds keep the history of objects from this level on.
+const HISTORY_LEVEL: u64 = 7;
+/// A restore raises all revisions by this, also those of the history.
+const RESTORE_BUMP: u64 = 1_000_000_000;
 const CORE: &str = "/api/v1/namespaces/default";
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const REPLICA_SETS: &str = "/apis/apps/v1/namespaces/default/replicasets";
@@ -109,9 +113,22 @@ async fn written_by(release: &Build) -> Result<(Cluster, u64)> {
         let list = wait_for(&client, &collection, |list| list["items"].as_array().map(Vec::len) == Some(count)).await?;
         list["items"].as_array().into_iter().flatten().try_for_each(|object| note(&collection, object))?;
     }
-    fs::write(cluster.dir().join("objects.json"), serde_json::to_string_pretty(&answers)?)?;
-    run(Command::new(&release.binary).args(["snapshot", "save", "backup", "--dir=."]).current_dir(cluster.dir()))?;
     let level = cluster.standing(0).await?["level"].as_u64().context("a level")?;
+    if level >= HISTORY_LEVEL {
+        // An object that only the history has.
+        wait_for(&client, "/trireme/v1/history?limit=1", |page| page["oldestRevision"].is_string()).await?;
+        let object = json!({"metadata": {"name": "deleted"}, "data": {"text": "past"}});
+        let created = client.post(&format!("{CORE}/configmaps"), &object).await?.success()?;
+        client.delete(&format!("{CORE}/configmaps/deleted")).await?.success()?;
+        let revision = created["metadata"]["resourceVersion"].as_str().context("a resourceVersion")?;
+        note(&format!("/trireme/at/{revision}{CORE}/configmaps"), &created)?;
+    }
+    fs::write(cluster.dir().join("objects.json"), serde_json::to_string_pretty(&answers)?)?;
+    let history = (level >= HISTORY_LEVEL).then_some("--history");
+    run(Command::new(&release.binary)
+        .args(["snapshot", "save", "backup", "--dir=."])
+        .args(history)
+        .current_dir(cluster.dir()))?;
     // Killed, so that the log has entries which the state on disk lacks.
     cluster.kill("m1")?;
     // By this build: a release's `down` returns while the ports are still taken.
@@ -131,12 +148,16 @@ fn includes(found: &Value, expected: &Value) -> bool {
 }
 
 /// Checks that a cluster has the objects that a release noted in `folder`, and that its controllers go on with them.
-async fn check_objects(cluster: &Cluster, folder: &Path) -> Result<()> {
+async fn check_objects(cluster: &Cluster, folder: &Path, revision_bump: u64) -> Result<()> {
     let client = cluster.client(0).await?;
     let expected = read_json(&folder.join("objects.json"))?;
     let expected = expected.as_object().filter(|objects| !objects.is_empty()).context("objects")?;
     for (path, object) in expected {
-        wait_for(&client, path, |found| includes(found, object)).await.with_context(|| format!("not {object}"))?;
+        let path = match path.strip_prefix("/trireme/at/").and_then(|rest| rest.split_once('/')) {
+            Some((revision, rest)) => format!("/trireme/at/{}/{rest}", revision.parse::<u64>()? + revision_bump),
+            None => path.clone(),
+        };
+        wait_for(&client, &path, |found| includes(found, object)).await.with_context(|| format!("not {object}"))?;
     }
     client.merge(&format!("{DEPLOYMENTS}/web"), &json!({"spec": {"replicas": 3}})).await?.success()?;
     wait_for(&client, &format!("{DEPLOYMENTS}/web"), |found| found["status"]["updatedReplicas"] == 3).await?;
@@ -151,7 +172,7 @@ async fn check_backup(folder: &Path) -> Result<()> {
         command.args(["snapshot", "restore", "backup", "--masters=1", "--nodes=0", "--secrets-key=pki/secrets.key"]);
         run(command.arg(format!("--base-port={port}")).arg("--dir").arg(dir).current_dir(folder))
     })?;
-    check_objects(&restored, folder).await.context("restored from the backup")
+    check_objects(&restored, folder, RESTORE_BUMP).await.context("restored from the backup")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -168,7 +189,7 @@ async fn folders_and_backups_of_each_release_open() -> Result<()> {
                 .current_dir(cluster.dir()))?;
         }
         cluster.local(&["up"]).with_context(from)?;
-        check_objects(&cluster, cluster.dir()).await.with_context(from)?;
+        check_objects(&cluster, cluster.dir(), 0).await.with_context(from)?;
         check_backup(cluster.dir()).await.with_context(from)?;
     }
     Ok(())
@@ -178,7 +199,7 @@ async fn folders_and_backups_of_each_release_open() -> Result<()> {
 async fn archived_folders_and_backups_open() -> Result<()> {
     let mut archives = fs::read_dir(fixtures())?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     archives.retain(|path| path.is_file());
-    ensure!(archives.len() >= 2, "the archives are found: {archives:?}");
+    ensure!(archives.len() >= 3, "the archives are found: {archives:?}");
     for archive in archives {
         let from = || format!("from {}", archive.display());
         let folder = tempfile::tempdir()?;
@@ -196,7 +217,7 @@ async fn archived_folders_and_backups_open() -> Result<()> {
         settings["cluster_id"] = read_json(&old("cluster.json"))?["cluster_id"].take();
         fs::write(new("cluster.json"), settings.to_string())?;
         cluster.local(&["up"]).with_context(from)?;
-        check_objects(&cluster, folder.path()).await.with_context(from)?;
+        check_objects(&cluster, folder.path(), 0).await.with_context(from)?;
         check_backup(folder.path()).await.with_context(from)?;
     }
     Ok(())

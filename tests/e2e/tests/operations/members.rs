@@ -213,6 +213,7 @@ async fn wiped_first_master_waits_for_its_cluster() {
         scope.spawn(|| cluster.start("m2").expect("m2 serves"));
         cluster.start("m3").expect("m3 serves");
     });
+    cluster.start("front").expect("the front door");
     wait_for_members(&cluster, 3, 0);
     assert_eq!(cluster.standing(0).await.expect("m1")["id"], 4, "m1 has a new member id");
     assert_has(&cluster, 0, &["before".to_owned()]).await;
