@@ -50,13 +50,14 @@ impl DataFolder {
 pub fn make_folder(path: &Path) -> Result<(), Error> {
     fs::create_dir_all(path).map_err(Error::file(path))?;
     let path = fs::canonicalize(path).map_err(Error::file(path))?;
-    let mut above = path.ancestors().skip(1);
-    if let Some(parent) = above.next() {
-        sync(parent)?;
-    }
-    // Folders further up may be new too. One that this process may not open was not created here.
-    above.for_each(|folder| drop(sync(folder)));
-    Ok(())
+    // Side by side, because each takes up to half a second on a slow disk.
+    std::thread::scope(|scope| {
+        // Folders further up may be new too. One that this process may not open was not created here.
+        for folder in path.ancestors().skip(2) {
+            scope.spawn(move || drop(sync(folder)));
+        }
+        path.parent().map_or(Ok(()), sync)
+    })
 }
 
 /// Syncs a folder, so that renames and new files in it are durable.

@@ -20,8 +20,11 @@ const ELECTION_HEARTBEATS: u32 = 4;
 /// A longer round trip or sync is a fault, and counts as this long.
 const SAMPLE_MAX: Duration = Duration::from_secs(1);
 
-/// A delay is forgotten over this time. Loss and overload come in bursts that are seconds apart.
-const MEMORY: Duration = Duration::from_secs(30);
+/// A leader's silence is forgotten over this time. Loss and overload come in bursts that are seconds apart.
+const SILENCE_MEMORY_S: u64 = 30;
+
+/// A scheduling delay excuses late answers for this long.
+const SCHEDULING_MEMORY_S: u64 = 3;
 
 /// Failed elections stretch a round to this many times its length at most, so that a healed cluster does not wait long.
 const BACKOFF_MAX: u32 = 8;
@@ -29,14 +32,15 @@ const BACKOFF_MAX: u32 = 8;
 /// Clients are sent elsewhere when an election is overdue by this time. Shorter gaps cost them less than moving does.
 const OVERDUE: Duration = Duration::from_secs(2);
 
-/// The longest recent delay, fading over [`MEMORY`].
+/// The longest recent delay, fading over `MEMORY_S` seconds.
 #[derive(Default)]
-struct Peak(Option<(Duration, Instant)>);
+struct Peak<const MEMORY_S: u64>(Option<(Duration, Instant)>);
 
-impl Peak {
+impl<const MEMORY_S: u64> Peak<MEMORY_S> {
     fn get(&self) -> Duration {
         let Some((delay, at)) = self.0 else { return Duration::ZERO };
-        delay.mul_f64(MEMORY.saturating_sub(at.elapsed()).div_duration_f64(MEMORY))
+        let memory = Duration::from_secs(MEMORY_S);
+        delay.mul_f64(memory.saturating_sub(at.elapsed()).div_duration_f64(memory))
     }
 
     fn record(&mut self, delay: Duration) {
@@ -50,8 +54,8 @@ impl Peak {
 struct Measured {
     round_trip: Duration,
     longest_round_trip: Duration,
-    silence: Peak,
-    scheduling_delay: Peak,
+    silence: Peak<SILENCE_MEMORY_S>,
+    scheduling_delay: Peak<SCHEDULING_MEMORY_S>,
 }
 
 /// What this member has measured, and the timeouts that follow from it.
@@ -170,7 +174,7 @@ mod tests {
     async fn a_silence_is_forgotten() {
         let timeouts = Timeouts::default();
         timeouts.record_silence(MS * 240);
-        tokio::time::advance(MEMORY / 2).await;
+        tokio::time::advance(Duration::from_secs(SILENCE_MEMORY_S / 2)).await;
         assert_eq!(timeouts.election(), MS * 320);
     }
 

@@ -64,7 +64,7 @@ pub(crate) async fn hand_across(raft: &Raft, peers: &Peers, near: &BTreeSet<u64>
 
 /// How often a member may give way within [`ATTEMPTS_WITHIN`]: where all are slow, no other leader would do
 /// better.
-const ATTEMPTS: usize = 6;
+const ATTEMPTS: usize = 3;
 const ATTEMPTS_WITHIN: Duration = Duration::from_secs(60);
 
 /// When this member gave way as the leader, or tried to.

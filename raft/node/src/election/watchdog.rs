@@ -55,7 +55,8 @@ struct Watchdog {
 pub(super) async fn run(context: Context) {
     let Context { raft, peers, config, .. } = &context;
     let mut server = raft.server_metrics();
-    let mut attempts = HandoverAttempts::default();
+    // Flapping links have an allowance of their own.
+    let mut attempts = Default::default();
     while let Ok(elected) =
         server.wait_until(|now| now.state == ServerState::Leader && now.membership_config.nodes().count() > 1).await
     {
@@ -92,7 +93,7 @@ pub(super) async fn run(context: Context) {
 }
 
 impl Watchdog {
-    fn check(&mut self, context: &Context, now: &RaftMetrics, attempts: &mut HandoverAttempts) {
+    fn check(&mut self, context: &Context, now: &RaftMetrics, attempts: &mut [HandoverAttempts; 2]) {
         let Context { peers, raft, .. } = context;
         let others = now.membership_config.voter_ids().filter(|id| *id != now.id);
         let voters: Voters = others.map(|id| (id, peers.followers.get(id))).collect();
@@ -106,6 +107,7 @@ impl Watchdog {
             return;
         }
         let flapping = if peers.followers.is_sending_bulk() { None } else { near_side(&voters) };
+        let attempts = &mut attempts[usize::from(flapping.is_some())];
         let is_failing = faster_disk.is_some() || is_stalled || flapping.is_some();
         if !(is_failing || preferred.is_some()) || (faster_disk.is_none() && !attempts.begin(Instant::now())) {
             return;
@@ -147,7 +149,9 @@ impl Watchdog {
     fn check_quorum(&mut self, context: &Context, now: &RaftMetrics, voters: &Voters) -> bool {
         let timeouts = &context.peers.timeouts;
         let silent = self.quorum.update(now.last_quorum_acked.map(|at| *at), !voters.is_empty(), self.awake);
-        let has_lapsed = silent >= timeouts.lease() / 2 + timeouts.round_trip() && now.last_quorum_acked.is_some();
+        // A lapse has no effect. It is counted as an early sign of a bad link.
+        let age = now.last_quorum_acked.map(|at| openraft::Instant::elapsed(&*at));
+        let has_lapsed = !silent.is_zero() && age >= Some(timeouts.election() / 2 + timeouts.round_trip() * 2);
         if has_lapsed && !self.has_lapsed {
             increment(&context.metrics.lease_lapses);
             tracing::warn!(term = now.current_term, "no quorum has answered within the lease");

@@ -178,7 +178,7 @@ mod tests {
             let (writer, _) = WriterThread::open(&folder, || ()).expect("a log");
             let entries = (0..=2).map(|index| Entry { log_id: log_id(4, 1, index), payload: Payload::Blank });
             let records = entries.map(|entry| encode_entry(&entry)).collect();
-            writer.append(Box::new(move || records), 0, Box::new(|written| written.expect("a disk")));
+            writer.append(Box::new(move || records), Box::new(|written| written.expect("a disk")));
             writer.save_committed(codec::encode::<StoredId>(&said));
             drop(writer);
             let committed = LogDisk::open(&folder, || ()).expect("a log").committed();

@@ -146,7 +146,7 @@ mod tests {
         let (log, _) = WriterThread::open(folder.path(), before_write).expect("a log");
         let append = |index| {
             let (told, done) = mpsc::channel();
-            log.append(record(index), 0, Box::new(move |written| told.send(written.is_ok()).expect("a test")));
+            log.append(record(index), Box::new(move |written| told.send(written.is_ok()).expect("a test")));
             done
         };
         let first = append(1);

@@ -52,24 +52,28 @@ impl Follower {
         self.gaps.iter().flatten().filter(|seen| seen.elapsed() < GAP_MEMORY).count()
     }
 
-    /// Records that a heartbeat has been unanswered for this long. A link that has become slow, or a busy process, makes no gaps.
+    fn is_late(&self, waited: Duration) -> bool {
+        let expected = self.round_trip() * 3 + Duration::from_micros(self.report.scheduling_delay_us) * 2;
+        self.answered.is_some() && waited >= expected + GAP
+    }
+
+    /// Records that a heartbeat has been unanswered for this long.
     pub(crate) fn record_wait(&mut self, waited: Duration) {
-        let Some(&latest) = self.round_trips.back() else { return };
-        let expected = (self.round_trip() * 3).max(latest) + Duration::from_micros(self.report.scheduling_delay_us) * 2;
-        if waited >= expected + GAP {
+        if self.is_late(waited) {
             self.gaps = [Some(Instant::now()), self.gaps[usize::from(self.is_in_gap)]];
             self.is_in_gap = true;
         }
     }
 
     pub(crate) fn record_answer(&mut self, round_trip: Duration, report: pb::FollowerReport) {
+        // A gap ends with a prompt answer, so a link that has become slow makes only one.
+        self.is_in_gap &= self.is_late(round_trip);
         if self.round_trips.len() == SAMPLES {
             self.round_trips.pop_front();
         }
         self.round_trips.push_back(round_trip);
         self.answered = Some(Instant::now());
         self.report = report;
-        self.is_in_gap = false;
     }
 }
 
@@ -121,7 +125,7 @@ mod tests {
             (&[1, 1, 200, 1, 1][..], 0, 1, 1),
             (&[1, 1, 200, 1, 200], 0, 1, 2),
             (&[1, 1, 200, 1, 200], 75, 1, 0),
-            (&[1, 1, 1, 300, 300, 300], 0, 300, 1),
+            (&[1, 1, 1, 300, 600, 300], 0, 300, 1),
             (&[300, 300, 750, 300, 750], 0, 300, 0),
             (&[1, 1, 200, 1, 1500], 0, 1, 1),
         ] {

@@ -122,6 +122,7 @@ mod tests {
         // Id, votes, silent for so many ms, entries of 1000.
         let check = |what: &str, leader: u64, members: &[(u64, bool, u64, u64)], expected: NextStep| {
             let members = members.iter().map(|(id, voter, silent, matched)| MemberStatus {
+                timing: None,
                 member: Member { id: *id, voter: *voter, ..Member::default() },
                 matched_index: *matched,
                 silent: Duration::from_millis(*silent),

@@ -309,8 +309,11 @@ const HICCUP_MAX: Duration = Duration::from_millis(200);
 async fn a_quorum_that_is_late_once_causes_no_election() {
     let (mut hiccups, mut lapses) = (0, 0);
     let begun = Instant::now();
-    while hiccups < 5 {
-        assert!(begun.elapsed() < TIMEOUT, "this machine is too slow to show anything: {hiccups} hiccups");
+    while hiccups < 5 || lapses == 0 {
+        assert!(
+            begun.elapsed() < TIMEOUT,
+            "this machine is too slow to show anything: {hiccups} hiccups, {lapses} lapses"
+        );
         let cluster = Cluster::start(3).await;
         let leader = cluster.leader().await;
         cluster.create_one(leader).await;
@@ -319,7 +322,8 @@ async fn a_quorum_that_is_late_once_causes_no_election() {
             cluster.faults.cut(leader, peer);
         }
         let cut = Instant::now();
-        tokio::time::sleep(HICCUP).await;
+        let written = create(cluster.node(leader), "late", cut + HICCUP + Duration::from_millis(20)).await;
+        assert!(written.is_err(), "cut off, and yet it wrote");
         assert!(cluster.node(leader).status().borrow().leads, "a lapse would restart the controllers");
         cluster.faults.heal();
         if cut.elapsed() > HICCUP_MAX {
@@ -331,7 +335,6 @@ async fn a_quorum_that_is_late_once_causes_no_election() {
         hiccups += 1;
         lapses += cluster.node(leader).metrics().lease_lapses.load(Ordering::Relaxed);
     }
-    assert!(lapses > 0, "no lease lapsed, so nothing was shown");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
