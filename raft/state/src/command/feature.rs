@@ -35,6 +35,17 @@ const UNREACHABLE: Revision = Revision::MAX;
 impl Command {
     /// The lowest level whose builds can read this command.
     pub fn feature(&self) -> Feature {
+        // A loop, because Rust 1.95 miscompiles the recursion in optimized builds: plain commands come out as `History`.
+        let mut command = self;
+        let mut highest = command.outer_feature();
+        while let Self::Attributed(_, inner) | Self::Premised(_, inner) = command {
+            command = inner;
+            highest = highest.max(command.outer_feature());
+        }
+        highest
+    }
+
+    fn outer_feature(&self) -> Feature {
         match self {
             Self::Object(_)
             | Self::OpenEpoch { .. }
@@ -50,10 +61,9 @@ impl Command {
             Self::LeaseGrantSigned { .. } => Feature::EtcdUsers,
             Self::Objects(_) => Feature::AtomicObjects,
             Self::ClaimJoinToken { .. } => Feature::Revocations,
-            Self::History(_) => Feature::History,
-            Self::Attributed(_, command) => command.feature().max(Feature::History),
+            Self::History(_) | Self::Attributed(..) => Feature::History,
             Self::Charged(..) => Feature::Charges,
-            Self::Premised(_, command) => command.feature().max(Feature::Premises),
+            Self::Premised(..) => Feature::Premises,
         }
     }
 
