@@ -33,7 +33,6 @@ mod burst;
 mod certificates;
 mod config;
 mod context;
-mod cpu_pressure;
 mod damage;
 mod data_folder;
 mod election;

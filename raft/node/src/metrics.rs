@@ -1,7 +1,7 @@
 //! Counters and histograms of a member.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -81,8 +81,6 @@ impl Histogram {
 /// Counters and histograms of one member. Durations are microseconds.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    /// Whether the thread that applies the log has to wait for processors. Raft's own has priority, and hardly ever does.
-    pub(crate) is_cpu_pressure_high: AtomicBool,
     /// From `propose` to its outcome, applied on this member.
     pub propose_us: Histogram,
     /// From the proposal of an entry to its commit, at the leader.

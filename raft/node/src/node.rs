@@ -337,8 +337,7 @@ impl Node {
         if commands.is_empty() {
             return Ok(Vec::new());
         }
-        let is_pressure_high = self.context.metrics.is_cpu_pressure_high.load(Ordering::Relaxed);
-        let _place = self.manager_window.enter(&commands, is_pressure_high, deadline).await?;
+        let _place = self.manager_window.enter(&commands, deadline).await?;
         let rejected = |why| Err(ProposeError::NotApplied(why));
         if let Err(why) = self.refuse_when_stopping() {
             return rejected(Rejection::Stopping(why));

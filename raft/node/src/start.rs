@@ -181,7 +181,7 @@ async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldRe
         data.map_err(|error| StartError::of(&config, error))?;
     let (closing, closed) = watch::channel(false);
     let service = PeerService { cluster: identity.cluster.clone(), birth: identity.birth, handlers: Arc::default() };
-    listener.serve(service.clone(), closed, timeouts.clone());
+    listener.serve(service.clone(), closed);
     let asking = Identity { member: config.id, ..identity.clone() };
     let joined = join::settle(&config, identity, log_is_empty, &peers(&asking)).await;
     let joined = joined.map_err(|e| StartError::Data { folder: config.data_dir.clone(), reason: e.to_string() })?;

@@ -105,7 +105,7 @@ impl Timeouts {
     pub(crate) fn election(&self) -> Duration {
         let measured = self.measured.lock();
         let by_distance = self.timing.heartbeat * ELECTION_HEARTBEATS + measured.round_trip * 2;
-        self.timing.election.unwrap_or(by_distance.max(measured.silence.get() * 7 / 3))
+        self.timing.election.unwrap_or(by_distance.max(measured.silence.get() * 2))
     }
 
     /// How long after a leader's last message a follower refuses pre-votes. It ends before the first candidate asks.
@@ -125,7 +125,7 @@ impl Timeouts {
 
     /// How long a small packet may stay unacknowledged after TCP has repeated it.
     pub(crate) fn retransmission(&self) -> Duration {
-        self.election() / 2 + self.measured.lock().longest_round_trip * 5
+        self.lease() + self.measured.lock().longest_round_trip * 5
     }
 
     /// What `cluster status` and the metrics show.
@@ -158,8 +158,8 @@ mod tests {
             (None, 0, 80, 320),
             (None, 60, 80, 440),
             (None, 300, 600, 920),
-            (None, 0, 180, 420),
-            (None, 0, 9000, 560),
+            (None, 0, 180, 360),
+            (None, 0, 9000, 480),
             (Some(500), 300, 600, 500),
         ] {
             let timing = Timing { election: flag.map(Duration::from_millis), ..Timing::default() };

@@ -222,7 +222,10 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
                 ..Limits::default()
             },
             scrub: Scrub { every: Duration::from_secs(args.scrub_every), bytes_per_second: args.scrub_rate },
-            autopilot: Autopilot::default(),
+            autopilot: Autopilot {
+                fresh: Autopilot::default().fresh.max(Duration::from_millis(args.heartbeat_interval) * 4),
+                ..Autopilot::default()
+            },
             level: args.level,
         };
         let api_listener = https_server::bind(args.api_listen).await?;

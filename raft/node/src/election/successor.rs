@@ -49,7 +49,7 @@ pub(crate) async fn hand_across(raft: &Raft, peers: &Peers, near: &BTreeSet<u64>
         (has_answered && now.vote == vote && matched >= now.local_committed).then_some((to, address, matched))
     };
     while answering().is_none() {
-        timeout_at(begun + patience, peers.followers.answered.notified()).await.ok()?;
+        timeout_at(begun + patience * 2, peers.followers.answered.notified()).await.ok()?;
     }
     let (to, address, matched) = answering()?;
     let request = convert::transfer_request_to_pb(&TransferLeaderRequest::new(vote, to, matched), peers.headers.to(to));

@@ -40,7 +40,9 @@ impl Follower {
     pub(crate) fn round_trip(&self) -> Duration {
         let mut sorted = Vec::from(self.round_trips.clone());
         sorted.sort_unstable();
-        sorted.get(sorted.len().saturating_sub(1) / 2).copied().unwrap_or_default()
+        let median = sorted.get(sorted.len().saturating_sub(1) / 2);
+        // Two slow answers in a row count at once.
+        median.max(self.round_trips.iter().rev().take(2).min()).copied().unwrap_or_default()
     }
 
     pub(crate) fn has_answered_within(&self, time: Duration) -> bool {

@@ -1,7 +1,6 @@
 //! Group commit: what waits at the leader shares a log entry.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,7 +16,7 @@ use crate::config::Limits;
 use crate::feature_level::FeatureLevels;
 use crate::log::payload;
 use crate::metrics::{Metrics, increment};
-use crate::propose::pacing::{BatchPacing, PacingPolicy};
+use crate::propose::pacing::BatchPacing;
 use crate::raft::Raft;
 use crate::state::pending_proposals::PendingProposals;
 use crate::types::{Commands, RaftMetrics, is_quorum};
@@ -25,9 +24,6 @@ use crate::types::{Commands, RaftMetrics, is_quorum};
 /// Entries that are not committed yet, at most. Other proposals gather meanwhile for the next entry: with one in
 /// flight, a proposal waits for up to two round trips; with many, batches are small and fsyncs frequent.
 const ENTRIES_IN_FLIGHT: usize = 3;
-
-/// A round is the time from the proposal of an entry to its commit. Proposals that come alone probably depend on each other.
-const PACING: PacingPolicy = PacingPolicy { interval_for_each: Duration::from_micros(500), callers_min: 2 };
 
 /// A proposal that waits for the next log entry.
 pub(crate) struct QueuedProposal {
@@ -101,9 +97,8 @@ pub(crate) async fn run(
     levels: Arc<FeatureLevels>,
     write_lease: Duration,
 ) {
-    let slots = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT * super::pacing::knob(2) as usize / 3));
-    let mut pacing = BatchPacing::new(PACING);
-    let is_pressure_high = || metrics.is_cpu_pressure_high.load(Ordering::Relaxed);
+    let slots = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT));
+    let mut pacing = BatchPacing::default();
     let mut left_over = None;
     let mut progress = raft.metrics();
     loop {
@@ -116,7 +111,7 @@ pub(crate) async fn run(
         }
         let mut batch = vec![first];
         let mut bytes = batch[0].encoded.len();
-        while let Some(proposal) = pacing.next(&mut queue, batch.len(), is_pressure_high).await {
+        while let Some(proposal) = pacing.next(&mut queue, batch.len()).await {
             if bytes + proposal.encoded.len() > limits.batch_bytes {
                 left_over = Some(proposal);
                 break;

@@ -7,12 +7,10 @@ use raft_state::Command;
 use raft_state::store::{ProposeError, Rejection};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// The window while no client writes. The other windows divide it.
+/// The window while no client writes. The other window divides it.
 const PROPOSALS_ALONE: u32 = 256;
 /// Beside clients: enough to share the cost of a log entry, and applied within a few milliseconds.
 const PROPOSALS_BESIDE_CLIENTS: u32 = 32;
-/// Beside clients under CPU pressure: each write also takes the processors of its watchers, and of the calls that it causes.
-const PROPOSALS_UNDER_PRESSURE: u32 = 16;
 /// Clients count as gone after so long without a proposal.
 const ALONE_AFTER: Duration = Duration::from_millis(50);
 
@@ -36,7 +34,6 @@ impl ManagerWindow {
     pub(crate) async fn enter(
         &self,
         commands: &[Command],
-        is_pressure_high: bool,
         deadline: Instant,
     ) -> Result<Option<SemaphorePermit<'_>>, ProposeError> {
         let epoch = commands.first().and_then(|command| command.object_writes().first()?.epoch);
@@ -45,11 +42,7 @@ impl ManagerWindow {
             return Ok(None);
         }
         let is_alone = self.last_client.lock().is_none_or(|at| at.elapsed() >= ALONE_AFTER);
-        let window = match (is_alone, is_pressure_high) {
-            (true, _) => PROPOSALS_ALONE,
-            (false, false) => PROPOSALS_BESIDE_CLIENTS,
-            (false, true) => PROPOSALS_UNDER_PRESSURE,
-        };
+        let window = if is_alone { PROPOSALS_ALONE } else { PROPOSALS_BESIDE_CLIENTS };
         let size = PROPOSALS_ALONE / window;
         let place = tokio::time::timeout_at(deadline.into(), self.places.acquire_many(size)).await;
         place.map(Result::ok).map_err(|_| ProposeError::NotApplied(Rejection::DeadlineExceeded))
@@ -65,25 +58,24 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_full_window_holds_up_the_manager_alone() {
         let window = ManagerWindow::new();
-        let enter = async |epoch, is_pressure_high| {
+        let enter = async |epoch| {
             let command = ObjectCommand { key: "k".into(), epoch, expect: Expect::Any, action: Action::Delete };
-            window.enter(&[Command::Object(command)], is_pressure_high, tokio::time::Instant::now().into_std()).await
+            window.enter(&[Command::Object(command)], tokio::time::Instant::now().into_std()).await
         };
-        let fill = async |is_pressure_high| {
+        let fill = async || {
             let mut places = Vec::new();
-            while let Ok(place) = enter(Some(1), is_pressure_high).await {
+            while let Ok(place) = enter(Some(1)).await {
                 places.push(place);
             }
             places
         };
-        let places = fill(true).await;
+        let places = fill().await;
         assert_eq!(places.len(), 256, "no client has written");
-        assert!(matches!(enter(Some(1), true).await, Err(ProposeError::NotApplied(Rejection::DeadlineExceeded))));
-        assert!(enter(None, true).await.is_ok());
+        assert!(matches!(enter(Some(1)).await, Err(ProposeError::NotApplied(Rejection::DeadlineExceeded))));
+        assert!(enter(None).await.is_ok());
         drop(places);
-        assert_eq!(fill(false).await.len(), 32, "beside a client");
-        assert_eq!(fill(true).await.len(), 16, "beside a client, under pressure");
+        assert_eq!(fill().await.len(), 32, "beside a client");
         tokio::time::advance(ALONE_AFTER).await;
-        assert_eq!(fill(false).await.len(), 256, "it has gone");
+        assert_eq!(fill().await.len(), 256, "it has gone");
     }
 }

@@ -1,107 +1,90 @@
-//! Batch pacing: under CPU pressure, a round waits for the callers that are on their way to it.
+//! Batch pacing: a log entry waits a moment for the proposals that are on their way to it.
 //!
-//! A round (an entry until its commit, or a confirmation of a read index) costs every member about as much for one
-//! caller as for a hundred. If a round began whenever a caller waits, there would be many small ones just when
-//! processors are scarce, and each would take time from the callers that could have shared it. Most callers come again as soon as
-//! they have their answer. So then a round begins when nearly as many wait as were here at one time since the last round began,
-//! or when a processor would otherwise be idle.
+//! An entry costs every member about as much for one proposal as for a hundred. Busy clients write again as soon as they have their
+//! answer. So an entry begins when nearly as many proposals wait as were here at one time since the last entry, or when no more come.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 
-/// The longest interval between rounds.
+/// Entries are at most this far apart for each expected proposal: about its processor time, with the client's.
+const INTERVAL_FOR_EACH: Duration = Duration::from_micros(500);
+
+/// The longest interval between entries, and so the most that pacing adds to a write.
 const INTERVAL_MAX: Duration = Duration::from_millis(20);
 
-/// How often a waiting round looks for an idle processor: tokio's timers have this resolution.
-const TICK: Duration = Duration::from_millis(1);
+/// No more proposals are coming after a pause of this length: about a time slice of a busy processor.
+const PAUSE_MAX: Duration = Duration::from_millis(3);
 
-/// One in so many callers is not waited for: the last ones keep only one processor busy.
+/// One in this many proposals is not waited for: the last ones keep only one processor busy.
 const LATE_ONE_IN: usize = 8;
 
-/// The pacing of one kind of rounds.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct PacingPolicy {
-    /// The interval between rounds is at most this for each caller that is expected: about its processor time, with the client's.
-    pub(crate) interval_for_each: Duration,
-    /// After a round with fewer callers the next one does not wait.
-    pub(crate) callers_min: usize,
-}
-
-/// Decides when the next round may begin.
+/// Decides when the next entry may begin.
+#[derive(Default)]
 pub(crate) struct BatchPacing {
-    policy: PacingPolicy,
-    last: Instant,
-    /// The callers of the last round.
-    callers: usize,
-    /// The callers of all rounds that have not ended.
+    /// When the last entry began, if it had several proposals. Those that come alone probably depend on each other.
+    last: Option<Instant>,
+    /// The proposals of all entries that are not committed.
     under_way: Arc<AtomicUsize>,
-    /// The most callers at one time since the last round began.
+    /// The most proposals at one time since the last entry began.
     expected: usize,
 }
 
-/// A round that is under way until this is dropped.
+/// An entry that is under way until this is dropped.
 pub(crate) struct Round {
-    callers: usize,
+    proposals: usize,
     under_way: Arc<AtomicUsize>,
 }
 
 impl Drop for Round {
     fn drop(&mut self) {
-        self.under_way.fetch_sub(self.callers, Ordering::Relaxed);
+        self.under_way.fetch_sub(self.proposals, Ordering::Relaxed);
     }
 }
 
 impl BatchPacing {
-    pub(crate) fn new(policy: PacingPolicy) -> Self {
-        let (last, under_way) = (Instant::now(), Arc::default());
-        Self { policy, last, callers: 0, under_way, expected: 0 }
-    }
-
-    /// Takes note that so many callers wait for the next round.
-    pub(crate) fn count(&mut self, waiting: usize) {
-        self.expected = self.expected.max(self.under_way.load(Ordering::Relaxed) + waiting);
-    }
-
-    /// One more for the next round, for which so many callers wait; `None` when that round is to begin.
-    pub(crate) async fn next<T>(
-        &mut self,
-        queue: &mut mpsc::UnboundedReceiver<T>,
-        waiting: usize,
-        mut is_pressure_high: impl FnMut() -> bool,
-    ) -> Option<T> {
+    /// One more proposal for an entry that has `waiting` of them; `None` when the entry is to begin.
+    pub(crate) async fn next<T>(&mut self, queue: &mut mpsc::UnboundedReceiver<T>, waiting: usize) -> Option<T> {
         if let Ok(item) = queue.try_recv() {
             return Some(item);
         }
-        self.count(waiting);
-        let mode = knob(0);
-        if self.expects_more(waiting) && (mode == 1 || (mode == 2 && is_pressure_high())) {
-            return timeout(TICK * knob(1), queue.recv()).await.ok().flatten();
+        self.expected = self.expected.max(self.under_way.load(Ordering::Relaxed) + waiting);
+        let interval = INTERVAL_FOR_EACH.saturating_mul(self.expected.try_into().unwrap_or(u32::MAX));
+        let due = self.last? + interval.min(INTERVAL_MAX);
+        if waiting >= self.expected - self.expected / LATE_ONE_IN || due <= Instant::now() {
+            return None;
         }
-        None
+        timeout_at(due.min(Instant::now() + PAUSE_MAX), queue.recv()).await.ok()?
     }
 
-    /// A round begins now, for so many callers.
-    pub(crate) fn begin_round(&mut self, callers: usize) -> Round {
-        (self.last, self.callers) = (Instant::now(), callers);
-        self.expected = self.under_way.fetch_add(callers, Ordering::Relaxed) + callers;
-        Round { callers, under_way: self.under_way.clone() }
-    }
-
-    fn expects_more(&self, waiting: usize) -> bool {
-        let interval = self.policy.interval_for_each.saturating_mul(self.expected.try_into().unwrap_or(u32::MAX));
-        self.callers >= self.policy.callers_min
-            && waiting < self.expected - self.expected / LATE_ONE_IN
-            && self.last.elapsed() < interval.min(INTERVAL_MAX)
+    /// An entry with this many proposals begins now.
+    pub(crate) fn begin_round(&mut self, proposals: usize) -> Round {
+        self.last = (proposals > 1).then(Instant::now);
+        self.expected = self.under_way.fetch_add(proposals, Ordering::Relaxed) + proposals;
+        Round { proposals, under_way: self.under_way.clone() }
     }
 }
 
-pub(crate) fn knob(at: usize) -> u32 {
-    static KNOBS: std::sync::LazyLock<Vec<u32>> = std::sync::LazyLock::new(|| {
-        std::env::var("KNOBS").unwrap_or("0,1,3".into()).split(',').map(|n| n.parse().unwrap()).collect()
-    });
-    KNOBS[at]
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_entry_waits_only_for_proposals_that_are_expected() {
+        // Proposals of the last entry, the time since then, those that wait, and how long they do.
+        for (last, since_ms, waiting, expected_ms) in
+            [(1, 0, 1, 0), (4, 0, 1, 2), (64, 0, 10, 3), (64, 0, 56, 0), (64, 19, 10, 1), (64, 20, 10, 0)]
+        {
+            let (_sender, mut queue) = mpsc::unbounded_channel::<()>();
+            let mut pacing = BatchPacing::default();
+            drop(pacing.begin_round(last));
+            tokio::time::advance(Duration::from_millis(since_ms)).await;
+            let begun = Instant::now();
+            assert_eq!(pacing.next(&mut queue, waiting).await, None);
+            assert_eq!(begun.elapsed().as_millis(), expected_ms, "{last}, {since_ms}, {waiting}");
+        }
+    }
 }

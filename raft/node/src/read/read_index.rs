@@ -1,8 +1,8 @@
 //! ReadIndex: the log index that a linearizable read must wait for, confirmed by a quorum, for many reads at a time.
 
+use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{iter, mem};
 
 use api_proto::peer as pb;
 use futures::FutureExt;
@@ -13,13 +13,11 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::burst::{self, BurstSender};
-use crate::cpu_pressure;
 use crate::leader::LeaderView;
 use crate::metrics::Metrics;
 use crate::peer::connections::{Lane, Peers};
 use crate::peer::convert;
 use crate::peer::request_stream::RequestStream;
-use crate::propose::pacing::{BatchPacing, PacingPolicy};
 use crate::raft::Raft;
 use crate::read::pair::{Standing, Standings};
 use crate::timeouts::CALL_TIMEOUT;
@@ -30,10 +28,6 @@ const RETRY_AFTER: Duration = Duration::from_millis(10);
 
 /// How long the leader waits for its partner, before it asks all followers too.
 const PARTNER_WAIT: Duration = Duration::from_millis(10);
-
-/// A round is a confirmation. It mostly takes less than the resolution of timers, so that waiting pays only for many
-/// reads.
-const PACING: PacingPolicy = PacingPolicy { interval_for_each: Duration::from_micros(100), callers_min: 64 };
 
 /// A read that waits for its index.
 pub(crate) struct PendingRead {
@@ -124,7 +118,6 @@ impl ReadIndexConfirmer {
     pub(crate) async fn run(mut self, mut queue: mpsc::UnboundedReceiver<Vec<PendingRead>>) {
         let mut reads: Vec<PendingRead> = Vec::new();
         let mut requests = PeerRequests { peers: self.peers.clone(), open: None, failures: 0 };
-        let mut pacing = BatchPacing::new(PACING);
         loop {
             if reads.is_empty() {
                 match queue.recv().await {
@@ -132,9 +125,7 @@ impl ReadIndexConfirmer {
                     None => return,
                 }
             }
-            while let Some(burst) = pacing.next(&mut queue, reads.len(), cpu_pressure::is_high).await {
-                reads.extend(burst);
-            }
+            reads.extend(iter::from_fn(|| queue.try_recv().ok()).flatten());
             reads.retain(|read| !read.index.is_closed());
             let view = self.leader.borrow_and_update().clone();
             if view.leader != Some(*self.raft.node_id()) {
@@ -144,7 +135,6 @@ impl ReadIndexConfirmer {
                 continue;
             }
             let started = Instant::now();
-            let _round = pacing.begin_round(reads.len());
             let mut change = self.leader.clone();
             let confirmation = self.round(&mut requests, &view);
             // An answer of a leader that was deposed meanwhile still counts, but none is waited for.
@@ -155,14 +145,12 @@ impl ReadIndexConfirmer {
             };
             match confirmed {
                 Some(index) => {
-                    let mut later: Vec<_> = iter::from_fn(|| queue.try_recv().ok()).flatten().collect();
                     if planted!(StaleReadIndex) {
-                        reads.append(&mut later);
+                        reads.extend(iter::from_fn(|| queue.try_recv().ok()).flatten());
                     }
-                    pacing.count(later.len());
                     self.metrics.read_index_us.record_elapsed(started);
                     self.metrics.batch_reads.record(reads.len() as u64);
-                    for read in mem::replace(&mut reads, later) {
+                    for read in reads.drain(..) {
                         // An error: the reader has given up.
                         let _ = read.index.send(index);
                     }

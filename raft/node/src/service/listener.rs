@@ -29,9 +29,7 @@ use crate::peer::connections::MESSAGE_BYTES_MAX;
 use crate::peer::identity::{PeerIdentity, require_member};
 use crate::service::append::observe_bytes;
 use crate::service::grpc::PeerService;
-use crate::timeouts::Timeouts;
-use crate::transport::link::Link;
-use crate::transport::{PING_TIME, WINDOW_BYTES, tls};
+use crate::transport::{PING_TIME, WINDOW_BYTES, socket, tls};
 
 /// A connection without a finished TLS handshake is dropped after this time.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -90,10 +88,12 @@ impl Handshake {
         Ok(Self { config, own, is_named, revocations })
     }
 
-    async fn accept(self, socket: TcpStream, timeouts: Arc<Timeouts>) -> io::Result<PeerStream> {
+    async fn accept(self, socket: TcpStream) -> io::Result<PeerStream> {
         let ip = socket.peer_addr().ok().map(|address| address.ip());
-        let link = Link::new(socket, timeouts)?;
-        let stream = TlsAcceptor::from(self.config).accept(BufReader::with_capacity(READ_BYTES, link)).await?;
+        socket::set_options(&socket)?;
+        // The caller knows how much it has sent, so it decides when a connection has stalled.
+        socket::set_user_timeout(&socket, PING_TIME)?;
+        let stream = TlsAcceptor::from(self.config).accept(BufReader::with_capacity(READ_BYTES, socket)).await?;
         let certificate = Arc::new(tls::peer_certificate(stream.get_ref().1)?);
         let (stream, validity) = self.revocations.guard(stream, &certificate);
         let is_named = self.is_named && certificate.key_hash != self.own.key_hash;
@@ -106,7 +106,7 @@ const READ_BYTES: usize = 32 << 10;
 
 /// A connection of a peer. tonic gives each of its requests the identity.
 struct PeerStream {
-    stream: Guarded<TlsStream<BufReader<Link>>>,
+    stream: Guarded<TlsStream<BufReader<TcpStream>>>,
     identity: PeerIdentity,
 }
 
@@ -164,12 +164,12 @@ pub(crate) enum PeerListener {
 
 impl PeerListener {
     /// Serves until `closed` says so.
-    pub(crate) fn serve(self, service: PeerService, closed: watch::Receiver<bool>, timeouts: Arc<Timeouts>) {
+    pub(crate) fn serve(self, service: PeerService, closed: watch::Receiver<bool>) {
         let service = PeerServer::new(service)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         match self {
-            Self::Tls(listener, certificate) => serve(listener, certificate, service, closed, timeouts),
+            Self::Tls(listener, certificate) => serve(listener, certificate, service, closed),
             Self::Environment(environment) => environment.listen(Arc::new(move |request| {
                 let answer = service.clone().call(observe_bytes(request));
                 answer.map(|answer| answer.unwrap_or_else(|never| match never {})).boxed()
@@ -183,10 +183,9 @@ fn serve(
     certificate: ServerCertificate,
     service: PeerServer<PeerService>,
     mut closed: watch::Receiver<bool>,
-    timeouts: Arc<Timeouts>,
 ) {
     let (connected, incoming) = mpsc::unbounded_channel();
-    let accepting = tokio::spawn(accept(listener, certificate, connected, timeouts));
+    let accepting = tokio::spawn(accept(listener, certificate, connected));
     let guarded = InterceptedService::new(service, require_member).map_request(observe_bytes);
     let server = Server::builder()
         .initial_stream_window_size(WINDOW_BYTES)
@@ -212,7 +211,6 @@ async fn accept(
     listener: TcpListener,
     mut certificate: ServerCertificate,
     connected: mpsc::UnboundedSender<io::Result<PeerStream>>,
-    timeouts: Arc<Timeouts>,
 ) {
     loop {
         let stream = match listener.accept().await {
@@ -223,7 +221,7 @@ async fn accept(
                 continue;
             }
         };
-        let handshake = certificate.latest().accept(stream, timeouts.clone());
+        let handshake = certificate.latest().accept(stream);
         let connected = connected.clone();
         tokio::spawn(async move {
             match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {

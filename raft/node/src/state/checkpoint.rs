@@ -170,7 +170,7 @@ impl Checkpoints {
         let latest = self.latest.lock().clone();
         let index = |id: Option<LogId>| id.map(|id| id.index);
         let is_usable = latest.as_ref().and_then(|(meta, _)| index(meta.last_log_id)) >= index(*self.purged.borrow());
-        if is_usable || (latest.is_some() && planted!(OutdatedSnapshotOffered)) {
+        if is_usable {
             return Ok(latest.map(|(meta, snapshot)| Snapshot { meta, snapshot }));
         }
         self.build().await.map(Some)
@@ -190,6 +190,12 @@ impl Checkpoints {
 
     /// Makes a checkpoint, while entries are applied. Its position comes from its own files.
     pub(crate) async fn build(&self) -> io::Result<Snapshot> {
+        if planted!(OutdatedSnapshotOffered)
+            && let Some((meta, snapshot)) = self.latest.lock().clone()
+            && meta.last_log_id < *self.purged.borrow()
+        {
+            return Ok(Snapshot { meta, snapshot });
+        }
         let _one_at_a_time = self.building.lock().await;
         let (folder, storage) = (self.folder.clone(), self.storage.clone());
         let started = Instant::now();

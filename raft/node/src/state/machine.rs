@@ -19,7 +19,6 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::certificates::revocations::Revocations;
-use crate::cpu_pressure;
 use crate::environment::simulation::spawn_thread;
 use crate::environment::state_storage::StateStorage;
 use crate::environment::{AppliedEntry, Environment};
@@ -208,7 +207,6 @@ impl Applier {
             // An error: the caller has stopped. The state is applied all the same.
             drop(done.send(std::mem::replace(&mut result, Ok(()))));
         }
-        self.metrics.is_cpu_pressure_high.store(cpu_pressure::is_high(), Ordering::Relaxed);
         is_ok
     }
 

@@ -31,7 +31,7 @@ const BYTE_TIME: Duration = Duration::from_nanos(1600);
 const BACKLOG_MAX: Duration = Duration::from_secs(3);
 
 /// The ends of a connection, by which tests choose faults.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Ends {
     pub(crate) from: u64,
     pub(crate) to: u64,
@@ -39,7 +39,7 @@ pub(crate) struct Ends {
     pub(crate) carries_entries: bool,
 }
 
-/// A connection between two members.
+/// A connection that this member opened.
 pub(crate) struct Link {
     stream: TcpStream,
     faults: Option<Arc<Faults>>,
@@ -47,8 +47,9 @@ pub(crate) struct Link {
     timeouts: Arc<Timeouts>,
     /// When the narrowest link would have sent all that was written.
     drained_at: Instant,
-    /// The socket's `TCP_USER_TIMEOUT`.
+    /// The socket's `TCP_USER_TIMEOUT`, and until when it is not lowered.
     user_timeout: Duration,
+    keep_until: Instant,
     /// Bytes that arrived while the link was cut. They are delivered when it heals.
     held: Vec<u8>,
     /// Notified when this connection is dropped.
@@ -64,20 +65,6 @@ impl Drop for Link {
 }
 
 impl Link {
-    pub(crate) fn new(stream: TcpStream, timeouts: Arc<Timeouts>) -> io::Result<Self> {
-        socket::set_options(&stream)?;
-        Ok(Self {
-            stream,
-            faults: None,
-            ends: Ends::default(),
-            timeouts,
-            drained_at: Instant::now(),
-            user_timeout: Duration::ZERO,
-            held: Vec::new(),
-            disconnected: None,
-        })
-    }
-
     /// Connects to the first address that answers.
     pub(crate) async fn connect(
         addresses: &[SocketAddr],
@@ -95,10 +82,20 @@ impl Link {
                 TcpStream::connect(addresses).await
             });
             if let Ok(Some(stream)) = timeout(DIAL_EVERY, attempts.next()).await {
-                let mut link = Self::new(stream?, timeouts)?;
-                link.faults.clone_from(&faults);
-                link.ends = ends;
-                return Ok(link);
+                let stream = stream?;
+                socket::set_options(&stream)?;
+                let now = Instant::now();
+                return Ok(Self {
+                    stream,
+                    faults: faults.clone(),
+                    ends,
+                    timeouts,
+                    drained_at: now,
+                    user_timeout: Duration::ZERO,
+                    keep_until: now,
+                    held: Vec::new(),
+                    disconnected: None,
+                });
             }
         }
         Err(io::ErrorKind::TimedOut.into())
@@ -118,7 +115,9 @@ impl Link {
         let backlog = (self.drained_at.saturating_duration_since(now) + added).min(BACKLOG_MAX);
         self.drained_at = now + backlog;
         let wanted = self.timeouts.retransmission() + backlog * 4;
-        if wanted.abs_diff(self.user_timeout) > self.user_timeout / 4 {
+        let may_change = self.keep_until <= now + wanted;
+        self.keep_until = self.keep_until.max(now + wanted);
+        if may_change && wanted.abs_diff(self.user_timeout) > self.user_timeout / 4 {
             self.user_timeout = wanted;
             socket::set_user_timeout(&self.stream, wanted)?;
         }
@@ -170,8 +169,10 @@ impl AsyncWrite for Link {
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         std::task::ready!(self.poll_link(context));
-        let written = std::task::ready!(Pin::new(&mut self.stream).poll_write_vectored(context, parts))?;
-        Poll::Ready(self.adjust_timeout(written).map(|()| written))
+        let written = Pin::new(&mut self.stream).poll_write_vectored(context, parts)?;
+        // A full buffer counts as the largest backlog.
+        self.adjust_timeout(if let Poll::Ready(bytes) = written { bytes } else { usize::MAX })?;
+        written.map(Ok)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
