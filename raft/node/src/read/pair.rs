@@ -14,7 +14,7 @@ use planted_bugs::planted;
 
 use crate::log::pending_writes::PendingWrites;
 use crate::raft::{Raft, read_state};
-use crate::types::{LeaderId, Vote};
+use crate::types::{LeaderId, StoredMembership, Vote};
 
 /// A member's vote and what follows from it, at one moment.
 #[derive(Clone)]
@@ -24,6 +24,7 @@ pub(crate) struct Standing {
     pub(crate) index: Option<u64>,
     /// With an index, the voters of which each is a quorum together with this member.
     pub(crate) partners: Vec<u64>,
+    pub(crate) membership: Arc<StoredMembership>,
 }
 
 /// The source of this member's standing.
@@ -62,7 +63,7 @@ impl Standings {
             let partners = index.map(|_| partners(id, voters)).unwrap_or_default();
             let is_all_committed = committed == state.log_ids.last() || planted!(IndexKeptBeforeCommit);
             let lasts = vote.leader_id.node_id != id || (index.is_some() && is_all_committed);
-            let standing = Standing { vote, index, partners };
+            let standing = Standing { vote, index, partners, membership: state.membership_state.effective().clone() };
             *kept.lock() = lasts.then(|| (writes.begun(), standing.clone()));
             standing
         });
@@ -83,7 +84,7 @@ impl Standing {
 }
 
 /// The voters that are a quorum together with `own`, in each set while the membership is changing.
-pub(crate) fn partners(own: u64, voters: &[BTreeSet<u64>]) -> Vec<u64> {
+fn partners(own: u64, voters: &[BTreeSet<u64>]) -> Vec<u64> {
     let is_quorum =
         |pair: [u64; 2]| voters.iter().all(|set| pair.iter().filter(|id| set.contains(id)).count() > set.len() / 2);
     voters.first().into_iter().flatten().copied().filter(|id| *id != own && is_quorum([own, *id])).collect()

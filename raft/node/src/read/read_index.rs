@@ -1,13 +1,14 @@
 //! ReadIndex: the log index that a linearizable read must wait for, confirmed by a quorum, for many reads at a time.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api_proto::peer as pb;
-use futures::FutureExt;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use openraft::ReadPolicy;
-use openraft::async_runtime::watch::WatchReceiver;
 use planted_bugs::planted;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -21,7 +22,7 @@ use crate::peer::request_stream::RequestStream;
 use crate::raft::Raft;
 use crate::read::pair::{Standing, Standings};
 use crate::timeouts::CALL_TIMEOUT;
-use crate::types::Vote;
+use crate::types::{StoredMembership, Vote, is_quorum};
 
 /// How long until a failed confirmation is tried again, unless the leader changes first.
 const RETRY_AFTER: Duration = Duration::from_millis(10);
@@ -77,39 +78,35 @@ pub(crate) struct ReadIndexConfirmer {
     pub(crate) metrics: Arc<Metrics>,
 }
 
-/// Requests to the leader, or as the leader to a partner. Their stream stays open.
+/// Requests to the leader, or as the leader to followers.
+#[derive(Default)]
 struct PeerRequests {
-    peers: Arc<Peers>,
-    open: Option<PeerStream>,
+    streams: BTreeMap<u64, PeerStream>,
     /// How many times a partner has failed: it chooses the next one.
     failures: usize,
 }
 
-struct PeerStream {
-    peer: u64,
-    address: String,
-    stream: RequestStream<pb::ReadIndexRequest, pb::ReadIndexResponse>,
-}
+/// The stream to one peer. It stays open until it fails.
+#[derive(Default)]
+struct PeerStream(Option<RequestStream<pb::ReadIndexRequest, pb::ReadIndexResponse>>);
 
-impl PeerRequests {
-    async fn send(&mut self, peer: u64, address: &str, vote: &Vote) -> Option<pb::ReadIndexResponse> {
+impl PeerStream {
+    async fn send(&mut self, peers: &Peers, peer: u64, address: &str, vote: &Vote) -> Option<pb::ReadIndexResponse> {
         let request = pb::ReadIndexRequest {
-            header: self.peers.headers.to(peer),
+            header: peers.headers.to(peer),
             timeout_ms: u32::try_from(CALL_TIMEOUT.as_millis()).unwrap_or(u32::MAX),
             vote: Some(convert::vote_to_pb(vote)),
         };
-        let mut open = match self.open.take().filter(|open| open.peer == peer && open.address == address) {
-            Some(open) => open,
-            None => {
-                let mut client = self.peers.client(peer, address, Lane::Control).ok()?;
-                let stream = RequestStream::open(|requests| async move { client.read_index(requests).await });
-                PeerStream { peer, address: address.to_owned(), stream }
-            }
-        };
-        let response = open.stream.request(request).await.ok()?;
-        self.peers.headers.check(response.header.as_ref()).ok()?;
-        self.open = Some(open);
-        Some(response)
+        if self.0.is_none() {
+            let mut client = peers.client(peer, address, Lane::Control).ok()?;
+            self.0 = Some(RequestStream::open(|requests| async move { client.read_index(requests).await }));
+        }
+        let response = self.0.as_mut()?.request(request).await.ok();
+        let response = response.filter(|response| peers.headers.check(response.header.as_ref()).is_ok());
+        if response.is_none() {
+            self.0 = None;
+        }
+        response
     }
 }
 
@@ -117,7 +114,7 @@ impl ReadIndexConfirmer {
     /// Runs until all queues are dropped.
     pub(crate) async fn run(mut self, mut queue: mpsc::UnboundedReceiver<Vec<PendingRead>>) {
         let mut reads: Vec<PendingRead> = Vec::new();
-        let mut requests = PeerRequests { peers: self.peers.clone(), open: None, failures: 0 };
+        let mut requests = PeerRequests::default();
         loop {
             if reads.is_empty() {
                 match queue.recv().await {
@@ -156,6 +153,7 @@ impl ReadIndexConfirmer {
                     }
                 }
                 None => {
+                    requests.streams.clear();
                     // A follower asks again by itself, and perhaps another member.
                     reads.retain(|read| !read.leader_only);
                     if let Ok(Err(_)) = tokio::time::timeout(RETRY_AFTER, self.leader.changed()).await {
@@ -175,18 +173,22 @@ impl ReadIndexConfirmer {
         }
     }
 
-    /// As the leader: one partner confirms, or where there is none, or it is slow, any quorum.
+    /// As the leader: one partner confirms, or where there is none, any quorum. Heartbeats are the fallback, because
+    /// each waits for the answer to the one before.
     async fn confirm(&self, requests: &mut PeerRequests) -> Option<u64> {
         if self.peers.pause.is_silent() {
             return None;
         }
-        let Standing { vote, index, partners } = self.standings.current().await?;
-        let Some(&partner) = partners.get(requests.failures % partners.len().max(1)) else {
+        let Standing { vote, index, partners, membership } = self.standings.current().await?;
+        if index.is_none() {
             return self.confirm_by_heartbeats().await;
-        };
-        let address = self.raft.metrics().borrow_watched().membership_config.get_node(&partner)?.peer.clone();
+        }
+        let own = *self.raft.node_id();
+        let partner = partners.get(requests.failures % partners.len().max(1));
+        let asked = membership.voter_ids().filter(|id| *id != own && partner.is_none_or(|partner| partner == id));
+        requests.streams = asked.map(|id| (id, requests.streams.remove(&id).unwrap_or_default())).collect();
         let confirmed = {
-            let follows = requests.send(partner, &address, &vote).map(|answer| answer.is_some_and(|it| it.follows));
+            let follows = self.is_followed(&mut requests.streams, &membership, &vote);
             let mut follows = std::pin::pin!(follows.fuse());
             if tokio::time::timeout(PARTNER_WAIT, &mut follows).await == Ok(true) {
                 return index;
@@ -201,6 +203,28 @@ impl ReadIndexConfirmer {
         confirmed
     }
 
+    /// Whether enough of these peers for a quorum still have this vote.
+    async fn is_followed(
+        &self,
+        streams: &mut BTreeMap<u64, PeerStream>,
+        membership: &StoredMembership,
+        vote: &Vote,
+    ) -> bool {
+        let mut answers = FuturesUnordered::new();
+        for (id, stream) in streams {
+            answers.push(async move {
+                let answer = stream.send(&self.peers, *id, &membership.get_node(id)?.peer, vote).await?;
+                answer.follows.then_some(*id)
+            });
+        }
+        let mut following = BTreeSet::from([*self.raft.node_id()]);
+        while !is_quorum(membership, |id| following.contains(id)) {
+            let Some(answer) = answers.next().await else { return false };
+            following.extend(answer);
+        }
+        true
+    }
+
     /// As the leader: a quorum must answer a request that is sent from now on.
     async fn confirm_by_heartbeats(&self) -> Option<u64> {
         let (read, _) = self.raft.get_read_log_id(ReadPolicy::ReadIndex).await.ok()?;
@@ -209,7 +233,8 @@ impl ReadIndexConfirmer {
 
     /// As a follower: the leader confirms.
     async fn ask_leader(&self, requests: &mut PeerRequests, leader: u64, address: &str) -> Option<u64> {
-        let response = requests.send(leader, address, &self.standings.current().await?.vote).await?;
+        let vote = self.standings.current().await?.vote;
+        let response = requests.streams.entry(leader).or_default().send(&self.peers, leader, address, &vote).await?;
         response.confirmed.then_some(response.index)
     }
 }
