@@ -18,7 +18,7 @@ use crate::context::Context;
 use crate::election::stall_timer::StallTimer;
 use crate::election::successor::{HandoverAttempts, choose_successor_except, hand_across, matched};
 use crate::metrics::increment;
-use crate::peer::followers::Follower;
+use crate::peer::followers::{Follower, GAP_MEMORY};
 use crate::types::{LogId, RaftMetrics, TypeConfig};
 
 /// A preferred member leads after it has kept up for this long, so that one that keeps crashing does not.
@@ -37,6 +37,8 @@ struct Watchdog {
     awake: Duration,
     quorum: StallTimer<Option<InstantOf<TypeConfig>>>,
     has_lapsed: bool,
+    /// When the last two lapses were seen.
+    lapses: [Option<Instant>; 2],
     write: StallTimer<Option<u64>>,
     apply: StallTimer<Option<LogId>>,
     /// The commit index, and the bytes that the voters behind it have received.
@@ -106,7 +108,9 @@ impl Watchdog {
         if !has_quorum || !self.handover.is_empty() || self.next_attempt > Some(Instant::now()) {
             return;
         }
-        let flapping = if peers.followers.is_sending_bulk() { None } else { near_side(&voters) };
+        // Lost packets also leave gaps, but seldom on most links at once.
+        let keeps_lapsing = self.lapses[1].is_some_and(|seen| seen.elapsed() < GAP_MEMORY);
+        let flapping = if keeps_lapsing && !peers.followers.is_sending_bulk() { near_side(&voters) } else { None };
         let attempts = &mut attempts[usize::from(flapping.is_some())];
         let is_failing = faster_disk.is_some() || is_stalled || flapping.is_some();
         if !(is_failing || preferred.is_some()) || (faster_disk.is_none() && !attempts.begin(Instant::now())) {
@@ -149,12 +153,15 @@ impl Watchdog {
     fn check_quorum(&mut self, context: &Context, now: &RaftMetrics, voters: &Voters) -> bool {
         let timeouts = &context.peers.timeouts;
         let silent = self.quorum.update(now.last_quorum_acked.map(|at| *at), !voters.is_empty(), self.awake);
-        // A lapse has no effect. It is counted as an early sign of a bad link.
+        // A single lapse has no effect. It is counted as an early sign of a bad link.
         let age = now.last_quorum_acked.map(|at| openraft::Instant::elapsed(&*at));
         let has_lapsed = !silent.is_zero() && age >= Some(timeouts.election() / 2 + timeouts.round_trip() * 2);
         if has_lapsed && !self.has_lapsed {
             increment(&context.metrics.lease_lapses);
             tracing::warn!(term = now.current_term, "no quorum has answered within the lease");
+        }
+        if has_lapsed {
+            self.lapses = [Some(Instant::now()), self.lapses[usize::from(self.has_lapsed)]];
         }
         self.has_lapsed = has_lapsed;
         // Followers of a new leader may have to save their vote and truncate their logs before they answer.

@@ -17,7 +17,7 @@ const SAMPLES: usize = 5;
 const GAP: Duration = Duration::from_millis(120);
 
 /// Gaps that are further apart leave time for every request.
-const GAP_MEMORY: Duration = Duration::from_millis(1200);
+pub(crate) const GAP_MEMORY: Duration = Duration::from_millis(1200);
 
 /// A message of this size fills a narrow link for as long as a gap lasts.
 pub(crate) const BULK_BYTES: usize = 128 << 10;

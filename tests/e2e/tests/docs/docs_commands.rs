@@ -19,7 +19,7 @@ fn program_of(command: &str, first: Option<&str>) -> Option<(PathBuf, Vec<String
     match command {
         // Scripts of tests/machines.
         "machines" | "vm" => None,
-        "bench" | "chaos" if matches!(first, Some("node" | "nodes" | "service")) => None,
+        "bench" | "chaos" if matches!(first, Some("node" | "nodes" | "release" | "service")) => None,
         "bench" => Some((beside("tests-bench"), Vec::new())),
         "chaos" => Some((beside("chaos"), Vec::new())),
         "sim" | "sweep" => Some((beside(command), Vec::new())),
