@@ -10,6 +10,7 @@ use crate::cluster_metadata::ClusterMetadataChange;
 use crate::command::{Action, Command, CommandId, Expect, ObjectCommand, SequencedCommand};
 use crate::entry::{Entry, Siblings};
 use crate::event::Event;
+use crate::history::version_index::{IndexedVersion, is_indexed};
 use crate::keyring::Keyring;
 use crate::lease::Lease;
 use crate::object_history::{Recorder, Rows, Unreadable};
@@ -21,7 +22,6 @@ use crate::snapshot::Snapshot;
 use crate::state_delta::StateDelta;
 use crate::state_hash::digest_scalars;
 use crate::store::memory_budget::{OVERHEAD_BYTES, entry_bytes};
-use crate::version_index::{IndexedVersion, is_indexed};
 use crate::version_record::{RevisionKey, VersionRecord};
 use crate::{Epoch, Revision};
 

@@ -1,5 +1,7 @@
 //! History: past events from stored versions, for watches and reads that are behind the watch cache.
 
+pub(crate) mod version_index;
+
 use std::sync::Arc;
 
 use bytes::Bytes;

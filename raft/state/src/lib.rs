@@ -32,7 +32,6 @@ pub mod state_delta;
 pub mod state_hash;
 pub mod store;
 pub mod txn;
-mod version_index;
 pub mod version_record;
 pub mod watch_cache;
 
@@ -49,6 +48,7 @@ pub use command::{
 pub use entry::{Entry, Siblings};
 pub use event::Event;
 pub use history::History;
+pub use history::version_index::IndexedVersion;
 pub use keyring::Keyring;
 pub use keys::{KeyRange, RESERVED_KEY, RangeEnd};
 pub use lease::Lease;
@@ -59,7 +59,6 @@ pub use scalars::Scalars;
 pub use snapshot::{HashScrub, Snapshot};
 pub use state_delta::StateDelta;
 pub use txn::Txn;
-pub use version_index::IndexedVersion;
 pub use version_record::{RevisionKey, VersionRecord};
 pub use watch_cache::WatchCache;
 

@@ -11,11 +11,11 @@ use crate::cluster_metadata::ClusterMetadata;
 use crate::entry::Entry;
 use crate::entry_tree::{self, EntryTree, Gap};
 use crate::event::Event;
+use crate::history::version_index::VersionIndex;
 use crate::keys::{KeyRange, RangeEnd};
 use crate::lease::Lease;
 use crate::resource_entries::ResourceEntries;
 use crate::scalars::Scalars;
-use crate::version_index::VersionIndex;
 use crate::{Epoch, Policies, Premise, Revision, is_policy};
 
 /// The state at one revision. O(1) to take and to clone; readers need no lock.
