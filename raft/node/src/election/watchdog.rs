@@ -62,6 +62,8 @@ pub(super) async fn run(context: Context) {
     while let Ok(elected) =
         server.wait_until(|now| now.state == ServerState::Leader && now.membership_config.nodes().count() > 1).await
     {
+        // Late messages of the last leader would otherwise count as a long silence, and lengthen the next election.
+        context.leader_contact.record(elected.vote.leader_id);
         let mut watchdog = Watchdog::default();
         let mut last_index = None;
         let watch = async {
