@@ -118,9 +118,9 @@ impl Timeouts {
         (self.lease() + self.sync() * 2) * failures.saturating_add(1).min(BACKOFF_MAX)
     }
 
-    /// How long a member may be without a quorum before it says so.
+    /// How long a member may be without a quorum before it says so. By then a leader has stopped logging writes.
     pub(crate) fn quorum_loss(&self) -> Duration {
-        self.election() + self.round(0) + OVERDUE
+        (self.election() + self.round(0) + OVERDUE).max(self.timing.write_lease())
     }
 
     /// How long a small packet may stay unacknowledged after TCP has repeated it.

@@ -36,8 +36,8 @@ async fn leader_without_followers() -> (Cluster, u64, Vec<Writing>, Vec<Writing>
     for other in &others {
         cluster.faults.cut(leader, *other);
     }
-    // Each may get an entry of its own, and a leader has three uncommitted ones at most: a fourth would wait.
-    let logged: Vec<Writing> = (0..3).map(|number| write(&node, &format!("logged-{number}"))).collect();
+    // A leader may have three uncommitted entries, so there is room for the later writes.
+    let logged: Vec<Writing> = (0..2).map(|number| write(&node, &format!("logged-{number}"))).collect();
     node.status().wait_for(|status| !status.leads).await.expect("a status");
     for other in others {
         cluster.kill(other).await;
