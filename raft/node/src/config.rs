@@ -158,6 +158,8 @@ pub struct Timing {
     pub fsync_stall: Duration,
     /// How long [`Node::shutdown`](crate::Node::shutdown) waits for another leader, beyond one election.
     pub handover: Duration,
+    /// How long a member with an empty data folder waits for a call from an existing cluster before it founds one.
+    pub founding_delay: Duration,
 }
 
 impl Timing {
@@ -188,6 +190,7 @@ impl Default for Timing {
             leader_priority: 100,
             // Cheap disks stall for a second now and then, and the followers commit meanwhile.
             fsync_stall: Duration::from_millis(1500),
+            founding_delay: Duration::ZERO,
             handover: Duration::from_secs(3),
         }
     }

@@ -180,10 +180,15 @@ async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldRe
     let OpenedData { lock, identity, log_is_empty, log, state, database, snapshot_receiver } =
         data.map_err(|error| StartError::of(&config, error))?;
     let (closing, closed) = watch::channel(false);
-    let service = PeerService { cluster: identity.cluster.clone(), birth: identity.birth, handlers: Arc::default() };
+    let service = PeerService {
+        cluster: identity.cluster.clone(),
+        birth: identity.birth,
+        callers: Arc::default(),
+        handlers: Arc::default(),
+    };
     listener.serve(service.clone(), closed);
     let asking = Identity { member: config.id, ..identity.clone() };
-    let joined = join::settle(&config, identity, log_is_empty, &peers(&asking)).await;
+    let joined = join::settle(&config, identity, log_is_empty, &peers(&asking), &service.callers).await;
     let joined = joined.map_err(|e| StartError::Data { folder: config.data_dir.clone(), reason: e.to_string() })?;
     let peers = Arc::new(peers(&joined.identity));
     let OpenedState { machine, storage, reader, applied, thread } = state;

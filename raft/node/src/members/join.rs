@@ -9,6 +9,7 @@
 //!   starts as a learner. Its certificate proves that it may, unless the member was removed.
 //!
 //! A first member that knows of an existing cluster is configured with the id 0, and so never forms another.
+//! Nor does one that a member of an existing cluster has called.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,6 +19,7 @@ use std::time::Duration;
 
 use api_proto::peer as pb;
 use futures::future::join_all;
+use parking_lot::Mutex;
 use raft_log::Identity;
 use raft_state::store::Member;
 use tokio::time::Instant;
@@ -38,6 +40,9 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(50);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// A living cluster adds a member within seconds. After this long the others are no majority, and people have to act.
 const STUCK_AFTER: Duration = Duration::from_secs(10);
+
+/// The ids and peer addresses of those that said hello before this member began.
+pub(crate) type Callers = Mutex<BTreeMap<u64, String>>;
 
 /// The identity of this member, once it is settled.
 pub(crate) struct JoinOutcome {
@@ -76,14 +81,23 @@ pub(crate) fn is_settled(identity: &Identity, config: &NodeConfig, log_is_empty:
 }
 
 /// Says hello to the others until this member has joined a cluster, or may form one.
-async fn join_or_form(config: &NodeConfig, known: Identity, peers: &Peers) -> io::Result<JoinOutcome> {
-    let mut reminder = Reminder::new();
+async fn join_or_form(
+    config: &NodeConfig,
+    known: Identity,
+    peers: &Peers,
+    callers: &Callers,
+) -> io::Result<JoinOutcome> {
+    let (mut reminder, begun) = (Reminder::new(), Instant::now());
     loop {
-        let round = HelloRound::send(config, &known, peers).await;
+        // Only an existing cluster can have given out any other id.
+        let mut joined = callers.lock().clone();
+        joined.retain(|id, _| *id != 0 && !config.is_first_member(*id));
+        let may_form = joined.is_empty() && begun.elapsed() >= config.timing.founding_delay;
+        let round = HelloRound::send(config, &known, peers, joined.into_values().collect()).await;
         if let Some(identity) = round.join(config, &known, peers).await? {
             return Ok(JoinOutcome { identity, first_members: None });
         }
-        if let Some(outcome) = round.form(config, &known) {
+        if may_form && let Some(outcome) = round.form(config, &known) {
             return Ok(outcome);
         }
         if reminder.is_due() {
@@ -99,7 +113,7 @@ pub(crate) async fn rejoin(config: &NodeConfig, known: &Identity, peers: &Peers)
     let begun = Instant::now();
     let mut reminder = Reminder::new();
     loop {
-        let round = HelloRound::send(config, known, peers).await;
+        let round = HelloRound::send(config, known, peers, Vec::new()).await;
         if let Some(identity) = round.join(config, known, peers).await? {
             return Ok(identity);
         }
@@ -122,10 +136,10 @@ struct HelloRound {
 }
 
 impl HelloRound {
-    async fn send(config: &NodeConfig, known: &Identity, peers: &Peers) -> Self {
+    async fn send(config: &NodeConfig, known: &Identity, peers: &Peers, callers: Vec<String>) -> Self {
         let first = config.initial_members.iter().filter(|m| m.name != config.name);
         let mut others: Vec<(String, Option<u64>)> = first.map(|m| (m.peer_address.clone(), Some(m.id))).collect();
-        others.extend(config.peers.iter().map(|address| (address.clone(), None)));
+        others.extend(config.peers.iter().chain(&callers).map(|address| (address.clone(), None)));
         let hellos = others.into_iter().map(|(address, id)| async move {
             let answer = hello(peers, &known.cluster, config.id, 0, id.unwrap_or(0), &address).await;
             (address, id, answer)
@@ -220,11 +234,12 @@ pub(crate) async fn settle(
     known: Identity,
     log_is_empty: bool,
     peers: &Peers,
+    callers: &Callers,
 ) -> io::Result<JoinOutcome> {
     if is_settled(&known, config, log_is_empty) {
         return Ok(JoinOutcome { identity: known, first_members: None });
     }
-    let outcome = join_or_form(config, known, peers).await?;
+    let outcome = join_or_form(config, known, peers, callers).await?;
     // Saved before the first vote.
     let (folder, identity) = (config.data_dir.clone(), outcome.identity.clone());
     run_blocking(move || Ok(identity.write(&folder)?)).await?;

@@ -7,6 +7,7 @@ use api_proto::peer as pb;
 use api_proto::peer::peer_server::Peer;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::members::join::Callers;
 use crate::peer::headers::check_cluster;
 use crate::peer::identity::PeerIdentity;
 use crate::service::append::AppendStream;
@@ -19,6 +20,7 @@ pub(crate) struct PeerService {
     pub(crate) cluster: String,
     /// The birth of the data folder, see `members/join.rs`.
     pub(crate) birth: u64,
+    pub(crate) callers: Arc<Callers>,
     /// Set once this member runs.
     pub(crate) handlers: Arc<OnceLock<PeerHandlers>>,
 }
@@ -97,7 +99,10 @@ impl Peer for PeerService {
         let caller = PeerIdentity::of(&request);
         let request = request.into_inner();
         check_cluster(&self.cluster, request.protocol, &request.cluster)?;
-        let empty = || pb::HelloResponse { birth: self.birth, ..pb::HelloResponse::default() };
+        let empty = || {
+            self.callers.lock().insert(request.from, request.peer_address.clone());
+            pb::HelloResponse { birth: self.birth, ..pb::HelloResponse::default() }
+        };
         let answer = |handlers: &PeerHandlers| handlers.hello(&request, caller.as_ref(), self.birth);
         Ok(Response::new(self.handlers.get().map_or_else(empty, answer)))
     }

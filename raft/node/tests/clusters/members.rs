@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use raft_node::{AdminError, Node, REVISION_BUMP, inspect, recover};
+use raft_node::{AdminError, Node, REVISION_BUMP, Timing, inspect, recover};
 use raft_state::store::{Member, MemberKind, ReadLevel, Store, StoreStatus};
 
 use crate::cluster::{Cluster, TIMEOUT, create, key, sees};
@@ -158,6 +158,25 @@ async fn a_voter_with_an_emptied_folder_rejoins_under_a_new_id() {
     let again = cluster.start_one(victim).await;
     assert_eq!(again.id(), 4);
     sees_soon(&again, "it serves again", |s| s.ready && voters(s).contains(&4)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn emptied_first_member_rejoins_those_that_call_it() {
+    let mut cluster = Cluster::start(1).await;
+    // With five voters, no joint configuration needs the first.
+    for size in [3, 5] {
+        cluster.join(MemberKind::Master).await;
+        cluster.join(MemberKind::Master).await;
+        votes(cluster.node(1), 1..=size).await;
+    }
+    let name = cluster.create_one(1).await;
+    cluster.kill(1).await;
+    std::fs::remove_dir_all(cluster.config(1).data_dir).expect("an emptied folder");
+    cluster.timings = vec![Timing { founding_delay: TIMEOUT, ..Timing::default() }];
+    let again = cluster.start_one(1).await;
+    assert_eq!(again.id(), 6);
+    sees_soon(&again, "it serves", |s| s.ready).await;
+    assert!(sees(&again, &name).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

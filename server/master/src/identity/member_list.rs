@@ -2,8 +2,10 @@
 //!
 //! First members found a cluster when all of them have empty data directories. That proves nothing about masters that joined later,
 //! which `--member` does not name. A master whose list has such a member founds no cluster: it waits, and rejoins under a new id.
+//! A master without a list first waits a moment for such a member to call.
 
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,6 +17,10 @@ use tokio::sync::watch;
 
 /// The pause after a failed write: a full disk may have room again, and a read-only one must not fill the log.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
+
+/// Masters try a lost member every 100 ms. This covers a repeated SYN, and the handshakes at a round trip of 300 ms.
+const FOUNDING_DELAY: Duration = Duration::from_secs(3);
+const FOUNDING_DELAY_ON_LOOPBACK: Duration = Duration::from_millis(500);
 
 /// The file of one master.
 pub(crate) struct MemberList {
@@ -51,6 +57,12 @@ impl MemberList {
             None => content["configuredClusterId"] == config.cluster_id.as_str() || config.cluster_id == cluster_id,
         };
         if cluster_id.is_empty() || !is_same_cluster {
+            // Several first members ask each other.
+            if config.initial_members.len() == 1 {
+                let is_local =
+                    config.peer_address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
+                config.timing.founding_delay = if is_local { FOUNDING_DELAY_ON_LOOPBACK } else { FOUNDING_DELAY };
+            }
             return Ok(list);
         }
         let peers: Vec<String> = api_json::from_value(content["peers"].clone())?;
