@@ -14,6 +14,9 @@ pub struct Args {
     /// 10.96.0.0/16]
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = service_range)]
     pub(super) service_cluster_ip_range: Vec<IpNet>,
+    /// The range of node ports, with both ends: FIRST-LAST or FIRST+OFFSET. Existing Services keep theirs. [default: 30000-32767]
+    #[arg(long, value_name = "RANGE", value_parser = port_range)]
+    pub(super) service_node_port_range: Option<(u16, u16)>,
     /// The range of pods' addresses, or one for each IP family. Each node gets a /24 or a /64. [default: 10.42.0.0/16]
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = pod_range)]
     pub(super) cluster_cidr: Vec<IpNet>,
@@ -65,4 +68,29 @@ fn range(text: &str, prefix_lens: fn(IpNet) -> RangeInclusive<u8>) -> Result<IpN
     let allowed = prefix_lens(range);
     let refusal = || format!("expected a size from /{} to /{}", allowed.start(), allowed.end());
     allowed.contains(&range.prefix_len()).then(|| range.trunc()).ok_or_else(refusal)
+}
+
+fn port_range(text: &str) -> Result<(u16, u16), &'static str> {
+    let parse = || {
+        let (first, second) = text.trim().split_once(['-', '+']).unwrap_or((text.trim(), text.trim()));
+        let (first, second) = (first.parse::<u16>().ok()?, second.parse().ok()?);
+        // A node port of 0 means "none", and clusters with 0-65535 exist.
+        Some((first.max(1), if text.contains('+') { first.checked_add(second)? } else { second }))
+    };
+    parse().filter(|(first, last)| first <= last).ok_or("expected ascending ports up to 65535, such as 30000-32767")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn port_ranges_have_kubernetes_forms() {
+        for (text, expected) in [("80-443", (80, 443)), ("80+10", (80, 90)), (" 80 ", (80, 80)), ("0-9", (1, 9))] {
+            assert_eq!(port_range(text), Ok(expected));
+        }
+        for text in ["", "0", "9-1", "1-65536", "65535+1", "1-2-3", "-1", "a"] {
+            assert!(port_range(text).is_err(), "{text}");
+        }
+    }
 }

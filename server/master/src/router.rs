@@ -151,6 +151,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
                     access,
                     dialer: if is_isolated { Arc::new(NoNetwork) } else { Arc::new(dialer.clone()) },
                     service_ranges: network.service_cluster_ip_range.clone(),
+                    node_ports: network.service_node_port_range.unwrap_or(config.node_ports),
                     pod_ranges: network.cluster_cidr.clone(),
                     awaits_default_account: controllers.includes(selection::SERVICE_ACCOUNTS),
                     writes_policy_status: controllers.includes(selection::POLICY_STATUS),

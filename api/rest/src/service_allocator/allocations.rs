@@ -9,9 +9,6 @@ use crate::request::Context;
 use crate::storage::attribution::api_server;
 use crate::{Api, Status};
 
-/// How many random ports are tried before the range counts as full.
-pub(super) const DRAWS_MAX: usize = 200;
-
 /// The keys allocated for a write that is yet to come.
 #[derive(Debug, Default)]
 pub(crate) struct Allocations(BTreeSet<String>);

@@ -4,7 +4,7 @@ use api_json::{Value, json};
 use api_kinds::core::service::{has_health_check, has_node_ports, may_have_node_ports};
 use api_kinds::{Cause, Reason};
 
-use super::allocations::{Allocations, DRAWS_MAX};
+use super::allocations::Allocations;
 use crate::request::Context;
 use crate::{Api, Status};
 
@@ -102,7 +102,7 @@ fn of_other_protocol(ports: &[Value], index: usize) -> Option<u64> {
     (!taken).then_some(number)
 }
 
-/// Allocates a random free node port.
+/// Allocates the first free node port from a random one on.
 async fn draw_port(
     api: &Api,
     context: &Context,
@@ -111,10 +111,12 @@ async fn draw_port(
     allocations: &mut Allocations,
 ) -> Result<u64, Status> {
     let (first, last) = (u64::from(api.config.node_ports.0), u64::from(api.config.node_ports.1));
-    for _ in 0..DRAWS_MAX {
-        let number = first + u64::try_from((api.config.random)() % u128::from(last - first + 1)).unwrap_or(0);
-        let drawn_before = allocations.contains(&port_key(number));
-        if !drawn_before && allocate_number(api, context, service, number, allocations).await?.is_none() {
+    let start = first + u64::try_from((api.config.random)() % u128::from(last - first + 1)).unwrap_or(0);
+    let snapshot = api.store.snapshot();
+    for number in (start..=last).chain(first..start) {
+        let key = port_key(number);
+        let is_taken = allocations.contains(&key) || snapshot.get(key.as_bytes()).is_some();
+        if !is_taken && allocate_number(api, context, service, number, allocations).await?.is_none() {
             return Ok(number);
         }
     }

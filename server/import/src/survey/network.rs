@@ -90,7 +90,7 @@ impl Network {
         {
             report.warn(
                 format!(
-                    "node ports outside {}-{} stay, but no new one is accepted",
+                    "node ports outside {}-{} stay, but new ones need --service-node-port-range",
                     NODE_PORTS.start(),
                     NODE_PORTS.end()
                 ),

@@ -28,7 +28,7 @@ const API_SERVER: Rules = Rules {
            enable-admission-plugins enable-bootstrap-token-auth feature-gates max-mutating-requests-inflight \
            max-requests-inflight requestheader-allowed-names requestheader-extra-headers-prefix \
            requestheader-group-headers requestheader-uid-headers requestheader-username-headers runtime-config \
-           service-account-issuer service-account-jwks-uri",
+           service-account-issuer service-account-jwks-uri service-node-port-range",
     files: "admission-control-config-file audit-policy-file audit-webhook-config-file authentication-config \
             authentication-token-webhook-config-file authorization-config authorization-policy-file \
             authorization-webhook-config-file token-auth-file",
@@ -44,7 +44,6 @@ const API_SERVER: Rules = Rules {
         ("etcd-prefix", "/registry"),
         ("secure-port", "6443"),
         ("service-account-lookup", "true"),
-        ("service-node-port-range", "30000-32767"),
         ("tls-min-version", "VersionTLS12"),
     ],
 };

@@ -98,3 +98,15 @@ async fn a_headless_service_that_gets_a_selector_must_fit_the_clusters_families(
     patch["spec"]["ipFamilyPolicy"] = "SingleStack".into();
     assert_eq!(server.patch(&path, MERGE, &patch).await.ok()["spec"]["ipFamilies"], json!(["IPv4"]));
 }
+
+#[tokio::test]
+async fn every_port_of_a_range_is_used() {
+    let first = Server::new().await;
+    let server = first.member(first.store.clone(), |config| config.node_ports = (100, 399)).await;
+    let ports: Value = (1..=300).map(|number| json!({"name": format!("p{number}"), "port": number})).collect();
+    let mut found = numbers(&create(&server, "all", &json!({"type": "NodePort", "ports": ports})).await);
+    found.sort_unstable();
+    assert_eq!(found, Vec::from_iter(100..=399));
+    let more = json!({"metadata": {"name": "more"}, "spec": {"type": "NodePort", "ports": [{"port": 1}]}});
+    assert!(server.post(SERVICES, &more).await.refusal().2.ends_with("range is full"));
+}
