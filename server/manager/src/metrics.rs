@@ -101,6 +101,7 @@ impl Metrics {
         registry.register("trireme_manager_terms", "Epochs of the manager begun here", self.terms.clone());
         registry.register("workqueue_depth", "Keys of a controller by what they wait for", self.queues.clone());
         registry.register("workqueue_looks", "Keys that a controller has looked at", self.looked.clone());
+        registry.register("workqueue_adds", "Keys that went through a controller's queue", self.looked.clone());
         registry.register("workqueue_retries", "Plans that failed and are tried again", self.retries.clone());
         registry.register("trireme_manager_decide_seconds", "Finding the next plan", self.decide.clone());
         registry.register("workqueue_work_duration_seconds", "Carrying out a plan", self.work.clone());

@@ -27,6 +27,9 @@ pub(crate) async fn authenticate(
     barrier: &mut ReadBarrier,
 ) -> Result<Option<Identity>, Status> {
     let token = take_header_token(request.headers_mut()).or(take_protocol_token(request.headers_mut()));
+    if let Some(expiry) = request.extensions().get() {
+        api.metrics.access.certificate(*expiry, api.now_us());
+    }
     let proxy = request.extensions().get::<FrontProxy>();
     let proxied = proxy.and_then(|_| front_proxy::identity(&api.config.access.request_headers, request.headers()));
     if let Some(identity) =

@@ -4,9 +4,17 @@ use std::fmt::Display;
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
 type Counters = Family<[(&'static str, &'static str); 1], Counter>;
+
+/// kube-apiserver's buckets for the remaining life of certificates.
+const EXPIRY_HOURS: [f64; 14] = [0.0, 0.5, 1.0, 2.0, 6.0, 12.0, 24.0, 48.0, 96.0, 168.0, 720.0, 2160.0, 4320.0, 8640.0];
+
+/// A request extension: when the client's certificate expires, in seconds since 1970.
+#[derive(Clone, Copy)]
+pub struct CertificateExpiry(pub i64);
 
 #[derive(Debug)]
 pub(crate) struct AccessMetrics {
@@ -16,6 +24,7 @@ pub(crate) struct AccessMetrics {
     /// Members of the families above, failure and success, so that a request looks nothing up.
     authenticated: [Counter; 2],
     authorized: [Counter; 2],
+    certificate_expiry: Histogram,
     pub(crate) audit_events: Counter,
 }
 
@@ -32,6 +41,7 @@ impl Default for AccessMetrics {
             audit_errors,
             authenticated,
             authorized,
+            certificate_expiry: Histogram::new(EXPIRY_HOURS.map(|hours| hours * 3600.0)),
             audit_events: Counter::default(),
         }
     }
@@ -43,6 +53,15 @@ impl AccessMetrics {
         registry.register("authorization_attempts", "Authorizations by result", self.authorizations.clone());
         registry.register("apiserver_audit_event", "Audit events made", self.audit_events.clone());
         registry.register("apiserver_audit_error", "Audit events that a backend lost", self.audit_errors.clone());
+        registry.register(
+            "apiserver_client_certificate_expiration_seconds",
+            "Remaining life of the certificates that requests came with",
+            self.certificate_expiry.clone(),
+        );
+    }
+
+    pub(crate) fn certificate(&self, expiry: CertificateExpiry, now_us: i64) {
+        self.certificate_expiry.observe(expiry.0.saturating_sub(now_us / 1_000_000) as f64);
     }
 
     pub(crate) fn authentication(&self, succeeded: bool) {

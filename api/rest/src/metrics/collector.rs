@@ -1,4 +1,4 @@
-//! Metrics that are read when they are scraped: those of flow control, and the numbers of stored objects.
+//! Metrics that are read when they are scraped: flow control, aggregated APIs, and the numbers of stored objects.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use raft_state::Snapshot;
 use raft_state::store::Store;
 
+use crate::aggregation::remote_apis;
 use crate::flow_control::configuration::{Configuration, FlowControl};
 use crate::flow_control::flow_schema::FlowSchema;
 use crate::flow_control::queue_set::Rejection;
@@ -31,6 +32,9 @@ impl Collector for StateCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let snapshot = self.store.snapshot();
         objects(&mut encoder, &snapshot)?;
+        aggregated_apis(&mut encoder, &snapshot)?;
+        let build = (vec![("git_version", crate::GIT_VERSION)], gauge(1));
+        family(&mut encoder, "kubernetes_build_info", "The version of Kubernetes that is served", [build].into_iter())?;
         let configuration = self.flow_control.configuration.read(&snapshot);
         levels(&mut encoder, &configuration, self.flow_control.seats)?;
         schemas(&mut encoder, &configuration.schemas)
@@ -46,6 +50,13 @@ fn objects(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> fmt::Res
     let series =
         counts.iter().map(|(kind, _, count)| (vec![("group", kind.group), ("resource", kind.plural)], gauge(*count)));
     family(encoder, "apiserver_resource_objects", "Stored objects", series)
+}
+
+fn aggregated_apis(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> fmt::Result {
+    let stored = remote_apis(snapshot).into_iter().filter(|api| !api.is_builtin_metrics());
+    let apis: Vec<_> = stored.map(|api| (format!("{}.{}", api.version, api.group), api.is_available())).collect();
+    let series = apis.iter().map(|(name, is_up)| (vec![("name", name.as_str())], gauge(usize::from(!is_up))));
+    family(encoder, "aggregator_unavailable_apiservice", "Whether an aggregated API is unavailable", series)
 }
 
 fn levels(encoder: &mut DescriptorEncoder<'_>, configuration: &Configuration, seats: usize) -> fmt::Result {

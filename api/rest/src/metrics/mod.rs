@@ -2,7 +2,7 @@
 //!
 //! Names are kube-apiserver's wherever it measures the same, so that dashboards made for it work.
 
-mod access;
+pub(crate) mod access;
 mod admission;
 mod collector;
 pub(crate) mod stage;
@@ -72,6 +72,7 @@ struct InFlightLabels {
 #[derive(Debug)]
 pub struct Metrics {
     requests: Family<ResponseLabels, Counter>,
+    terminations: Family<ResponseLabels, Counter>,
     durations: Family<RequestLabels, Histogram, fn() -> Histogram>,
     objectives: Family<RequestLabels, Histogram, fn() -> Histogram>,
     in_flight: Family<InFlightLabels, Gauge>,
@@ -88,6 +89,7 @@ impl Default for Metrics {
     fn default() -> Self {
         Self {
             requests: Family::default(),
+            terminations: Family::default(),
             durations: Family::new_with_constructor(durations),
             objectives: Family::new_with_constructor(objectives),
             in_flight: Family::default(),
@@ -109,6 +111,11 @@ impl Metrics {
     /// Registers them. The store's revision is what the lag of watches is measured against.
     pub fn register(&self, registry: &mut Registry, store: Arc<dyn Store>) {
         registry.register("apiserver_request", "Requests by verb, resource and HTTP status", self.requests.clone());
+        registry.register(
+            "apiserver_request_terminations",
+            "Requests that timed out or were shed",
+            self.terminations.clone(),
+        );
         registry.register(
             "apiserver_request_duration_seconds",
             "From a request to the head of its answer; watches are not in it",
@@ -188,6 +195,10 @@ impl InFlightRequest<'_> {
         let answered = ResponseLabels { verb, group, version, resource, subresource, scope, code };
         self.metrics.requests.get_or_create(&answered).inc();
         self.metrics.answered.fetch_add(1, Ordering::Relaxed);
+        // An eviction gets 429 from a disruption budget.
+        if code == 504 || (code == 429 && subresource != "eviction") {
+            self.metrics.terminations.get_or_create(&answered).inc();
+        }
         if code >= 500 {
             self.metrics.failed.fetch_add(1, Ordering::Relaxed);
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api_rest::access::FrontProxy;
+use api_rest::access::{CertificateExpiry, FrontProxy};
 use http::Extensions;
 use raft_node::{Certificate, Guarded, Revocations, Validity};
 use tokio::net::TcpStream;
@@ -54,6 +54,7 @@ impl ConnectionIdentity {
     pub fn insert_into(&self, extensions: &mut Extensions) {
         let Some((client, certificate, validity)) = &self.0 else { return };
         let is_valid = validity.is_valid();
+        extensions.insert(CertificateExpiry(certificate.not_after_s));
         if let CertifiedClient::User(_) = client {
             extensions.insert(ClusterCertificate { certificate: certificate.clone(), is_valid });
         }
