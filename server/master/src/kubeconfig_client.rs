@@ -1,5 +1,6 @@
 //! A client that only reads, for any Kubernetes that a kubeconfig names: with tokens, credential plugins and proxies.
 
+use std::io::IsTerminal;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use api_rest::outbound::{Dialer, Peer, Tls};
 use axum::body::{Body, to_bytes};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::{Request, StatusCode, Uri, header};
+use http::{Request, Response, StatusCode, Uri, header};
 use trireme_outbound::{AgentTunnels, NetworkDialer};
 use trireme_pki::CertifiedKey;
 use trireme_pki::credentials::MasterIdentity;
@@ -32,8 +33,8 @@ impl KubeconfigClient {
     /// # Errors
     /// When the kubeconfig cannot be read, or names no server.
     pub fn open(kubeconfig: &Path, context: Option<&str>) -> Result<Self> {
-        let server =
-            webhook_config::read_context(kubeconfig, context).with_context(|| kubeconfig.display().to_string())?;
+        let server = webhook_config::read_context(kubeconfig, context, std::io::stdin().is_terminal())
+            .with_context(|| kubeconfig.display().to_string())?;
         // A master's own certificates are never shown: the kubeconfig names what is.
         let none = MasterIdentity {
             ca_pem: String::new(),
@@ -48,8 +49,8 @@ impl KubeconfigClient {
         &self.server.url
     }
 
-    /// The status and the body of the answer to a GET, in JSON.
-    pub fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(u16, Bytes)>> {
+    /// The answer to a GET, in JSON.
+    pub fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Response<Bytes>>> {
         Box::pin(async move {
             let (server, url) = (&self.server, self.server.url.parse::<Uri>()?);
             let host = url.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
@@ -73,7 +74,8 @@ impl KubeconfigClient {
             if response.status() == StatusCode::UNAUTHORIZED {
                 server.credentials.refused();
             }
-            Ok((response.status().as_u16(), to_bytes(response.into_body(), ANSWER_BYTES_MAX).await?))
+            let (head, body) = response.into_parts();
+            Ok(Response::from_parts(head, to_bytes(body, ANSWER_BYTES_MAX).await?))
         })
     }
 }

@@ -25,6 +25,8 @@ use crate::report::resource_name;
 const PAGE: usize = 500;
 /// The pauses before a request that failed is sent again: together longer than an election, and short for a wrong address.
 const PAUSES: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
+/// How often a request is repeated at the server's `Retry-After`, as in client-go.
+const POSTPONEMENTS_MAX: usize = 10;
 /// kube-apiserver answers within 60 s.
 const ANSWER_LIMIT: Duration = Duration::from_secs(65);
 
@@ -227,11 +229,20 @@ impl Reader<'_, '_> {
 
     /// Sends a request again while it fails for a reason that may pass.
     async fn request(&self, path: &str) -> Result<(u16, Value)> {
-        let mut pauses = PAUSES.into_iter();
+        let (mut pauses, mut postponements) = (PAUSES.into_iter(), 0..POSTPONEMENTS_MAX);
         loop {
             let answer =
                 tokio::time::timeout(ANSWER_LIMIT, self.client.get(path)).await.context("no answer in time")?;
-            match (answer, pauses.next()) {
+            if let Ok(response) = &answer
+                && matches!(response.status().as_u16(), 429 | 500..)
+                && let Some(seconds) =
+                    response.headers().get("retry-after").and_then(|it| it.to_str().ok()?.parse().ok())
+                && postponements.next().is_some()
+            {
+                tokio::time::sleep(Duration::from_secs(seconds).min(ANSWER_LIMIT)).await;
+                continue;
+            }
+            match (answer.map(|response| (response.status().as_u16(), response.into_body())), pauses.next()) {
                 (Err(_) | Ok((401 | 429 | 502 | 503, _)), Some(pause)) => tokio::time::sleep(pause).await,
                 (Ok((200, body)), _) => {
                     return Ok((200, api_json::from_slice(&body).with_context(|| format!("{path} is no JSON"))?));

@@ -21,21 +21,24 @@ pub(super) struct CredentialPlugin {
     exec: Value,
     /// The value of `KUBERNETES_EXEC_INFO`.
     request: String,
+    is_interactive: bool,
 }
 
 impl CredentialPlugin {
-    pub(super) fn new(kubeconfig: &Path, exec: &Value, cluster: &Value) -> Result<Self> {
+    pub(super) fn new(kubeconfig: &Path, exec: &Value, cluster: &Value, has_terminal: bool) -> Result<Self> {
         let (version, command) = (text(exec, "apiVersion"), text(exec, "command"));
         ensure!(VERSIONS.contains(&version), "apiVersion must be {}", VERSIONS.join(" or "));
         ensure!(!command.is_empty(), "command is required");
-        ensure!(text(exec, "interactiveMode") != "Always", "interactiveMode Always needs a terminal");
-        let mut request = json!({"apiVersion": version, "kind": "ExecCredential", "spec": {"interactive": false}});
+        let is_interactive = has_terminal && text(exec, "interactiveMode") != "Never";
+        ensure!(is_interactive || text(exec, "interactiveMode") != "Always", "interactiveMode Always needs a terminal");
+        let mut request =
+            json!({"apiVersion": version, "kind": "ExecCredential", "spec": {"interactive": is_interactive}});
         if is_true(exec, "provideClusterInfo") {
             request["spec"]["cluster"] = cluster_info(kubeconfig, cluster)?;
         }
         // A bare name is looked up in PATH.
         let program = if command.contains('/') { kubeconfig.with_file_name(command) } else { command.into() };
-        Ok(Self { program, exec: exec.clone(), request: request.to_string() })
+        Ok(Self { program, exec: exec.clone(), request: request.to_string(), is_interactive })
     }
 
     /// Runs the program, which is killed when the call of the webhook is given up. Returns credentials and when they expire.
@@ -43,7 +46,8 @@ impl CredentialPlugin {
         let mut command = Command::new(&self.program);
         command.args(items(&self.exec, "args").iter().filter_map(Value::as_str));
         command.envs(items(&self.exec, "env").iter().map(|variable| (text(variable, "name"), text(variable, "value"))));
-        command.env("KUBERNETES_EXEC_INFO", &self.request).stdin(Stdio::null()).stdout(Stdio::piped());
+        let input = if self.is_interactive { Stdio::inherit() } else { Stdio::null() };
+        command.env("KUBERNETES_EXEC_INFO", &self.request).stdin(input).stdout(Stdio::piped());
         let started = command.kill_on_drop(true).spawn();
         let output =
             started.with_context(|| format!("starting {}", self.program.display()))?.wait_with_output().await?;

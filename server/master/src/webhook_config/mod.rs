@@ -35,11 +35,11 @@ impl ConfigFiles for FilesBeside {
 
 /// Reads the current context. Files that it names lie relative to it.
 pub(super) fn read(path: &Path) -> Result<Webhook> {
-    read_context(path, None)
+    read_context(path, None, false)
 }
 
 /// Reads a context by its name, or the current one.
-pub(super) fn read_context(path: &Path, name: Option<&str>) -> Result<Webhook> {
+pub(super) fn read_context(path: &Path, name: Option<&str>, has_terminal: bool) -> Result<Webhook> {
     let config = parse(path)?;
     let context = named(&config, "context", name.unwrap_or(text(&config, "current-context")));
     if let Some(name) = name.filter(|_| context.is_null()) {
@@ -57,7 +57,7 @@ pub(super) fn read_context(path: &Path, name: Option<&str>) -> Result<Webhook> {
     Ok(Webhook {
         trust,
         server_name: setting("tls-server-name").map(str::to_owned),
-        credentials: user::read(path, &user, &cluster)?,
+        credentials: user::read(path, &user, &cluster, has_terminal)?,
         proxy: setting("proxy-url").map(proxy).transpose().context("proxy-url")?.map(Arc::new),
         ..Webhook::new(url)
     })
@@ -67,7 +67,10 @@ fn read_users(path: &Path) -> Result<WebhookUsers> {
     let config = parse(path)?;
     let read = |entry: &Value| -> Result<_> {
         let name = text(entry, "name");
-        Ok((name.to_owned(), user::read(path, &entry["user"], &Value::Null).with_context(|| format!("user {name}"))?))
+        Ok((
+            name.to_owned(),
+            user::read(path, &entry["user"], &Value::Null, false).with_context(|| format!("user {name}"))?,
+        ))
     };
     let current = text(&named(&config, "context", text(&config, "current-context")), "user").to_owned();
     Ok(WebhookUsers { by_name: items(&config, "users").iter().map(read).collect::<Result<_>>()?, current })

@@ -32,14 +32,20 @@ struct User {
     is_refused: AtomicBool,
 }
 
-/// Reads a user. A credential plugin may be told about `cluster`.
-pub(super) fn read(kubeconfig: &Path, user: &Value, cluster: &Value) -> Result<Arc<dyn CredentialSource>> {
+/// Reads a user. A credential plugin may be told about `cluster`, and may prompt at a terminal.
+pub(super) fn read(
+    kubeconfig: &Path,
+    user: &Value,
+    cluster: &Value,
+    has_terminal: bool,
+) -> Result<Arc<dyn CredentialSource>> {
     for field in UNSUPPORTED.into_iter().filter(|field| has(user, field)) {
         tracing::warn!(file = %kubeconfig.display(), field, "this setting of a kubeconfig is not supported, and is ignored");
     }
     let credentials = of_files(kubeconfig, user)?;
     let exec = Some(&user["exec"]).filter(|exec| exec.is_object() && credentials == Credentials::NONE);
-    let plugin = exec.map(|exec| CredentialPlugin::new(kubeconfig, exec, cluster)).transpose().context("exec")?;
+    let plugin =
+        exec.map(|exec| CredentialPlugin::new(kubeconfig, exec, cluster, has_terminal)).transpose().context("exec")?;
     let expires_at = if plugin.is_some() { SystemTime::UNIX_EPOCH } else { SystemTime::now() + FILES_TTL };
     let (kubeconfig, known) = (kubeconfig.to_owned(), Mutex::new((credentials, Some(expires_at))));
     Ok(Arc::new(User { kubeconfig, settings: user.clone(), plugin, known, is_refused: AtomicBool::new(false) }))
