@@ -20,9 +20,10 @@ use crate::state::pending_proposals::PendingProposals;
 /// [wait](super::pacing) for proposals that are held here.
 const MESSAGES_IN_FLIGHT: usize = 8;
 
-/// Proposals and bytes in a message, at most. A single large proposal may exceed the bytes.
+/// Proposals and bytes in a message, at most. The last one may exceed the bytes. The leader replicates nothing of a
+/// message until all of it has arrived.
 const MESSAGE_PROPOSALS: usize = 256;
-const MESSAGE_BYTES: usize = 1 << 20;
+const MESSAGE_BYTES: usize = 256 << 10;
 
 /// The open stream to one leader.
 pub(crate) struct Forwarder {
