@@ -14,3 +14,17 @@ pub struct ConfigFile {
     #[arg(long, env = VARIABLE, value_name = "FILE")]
     config: Option<PathBuf>,
 }
+
+/// The end of an error about a YAML file: it names a character that looks like a space and is none. Empty if there is no such one.
+pub fn whitespace_hint(file: &[u8]) -> String {
+    for (number, line) in (1..).zip(String::from_utf8_lossy(file).lines()) {
+        let content = line.split('#').next().unwrap_or_default();
+        if content.contains(['\u{a0}', '\u{2007}', '\u{202f}']) {
+            return format!(" (line {number} has a no-break space)");
+        }
+        if content.trim_end().trim_start_matches(' ').starts_with('\t') {
+            return format!(" (line {number} is indented with a tab)");
+        }
+    }
+    String::new()
+}
