@@ -18,7 +18,8 @@ use api_proto::v1;
 use futures::future::BoxFuture;
 use rcgen::{CertificateParams, KeyPair};
 use tonic::Code;
-use trireme_pki::{CertifiedKey, certificates, write_private, write_public};
+use trireme_pki::keyring::Keyring;
+use trireme_pki::{CertifiedKey, certificates, keep_copy, write_private, write_public};
 use trireme_process::clock::now_us;
 
 pub use first_member::{FirstMember, check_members};
@@ -157,7 +158,9 @@ async fn attempt(options: &JoinOptions, master: &str, keys: &Keys) -> Result<v1:
             let ca_pem = dial::authority(master, |ca_pem| token.trusts(ca_pem)).await?;
             request.api_csr_pem = certificate_request(api).map_err(JoinError::Permanent)?;
             request.peer_csr_pem = certificate_request(peer).map_err(JoinError::Permanent)?;
-            write_public(&options.tls_dir.join("ca.crt"), ca_pem.as_bytes()).map_err(JoinError::Permanent)?;
+            let path = options.tls_dir.join("ca.crt");
+            keep_copy(&path, &ca_pem).map_err(JoinError::Permanent)?;
+            write_public(&path, ca_pem.as_bytes()).map_err(JoinError::Permanent)?;
             dial::anonymous(master, &ca_pem).map_err(JoinError::Permanent)?
         }
         (Keys::Fresh { .. }, None) => return Err(JoinError::Permanent(anyhow::anyhow!("--token is needed"))),
@@ -181,11 +184,21 @@ fn write_credentials(options: &JoinOptions, keys: &Keys, answer: v1::JoinRespons
         CertifiedKey { cert_pem: answer.api_cert_pem, key_pem: api.serialize_pem() }.write(&at("apiserver"))?;
         CertifiedKey { cert_pem: answer.peer_cert_pem, key_pem: peer.serialize_pem() }.write(&at("peer"))?;
         std::fs::remove_file(at(JOINING_KEY)).with_context(|| format!("removing {JOINING_KEY}"))?;
+    } else if let Err(error) = update_keyring(&at("secrets.key"), &answer.secrets_key) {
+        // The directory may be read-only, and the missing key not in use yet.
+        tracing::warn!("secrets.key lacks keys of the cluster; copy it from another master: {error:#}");
     }
     tracing::info!(id = answer.id, cluster = answer.cluster_id, "taken into the cluster");
     Ok(Membership { cluster_id: answer.cluster_id, id: answer.id })
 }
 
+/// The keys may have been rotated while this master was no member.
+fn update_keyring(path: &Path, of_cluster: &str) -> Result<()> {
+    let needed = Keyring::parse(of_cluster, "the cluster's answer")?;
+    if Keyring::open(path).is_ok_and(|own| own.has_keys_of(&needed)) { Ok(()) } else { write_secret(path, of_cluster) }
+}
+
 fn write_secret(path: &Path, text: &str) -> Result<()> {
+    keep_copy(path, text)?;
     write_private(path, text.as_bytes())
 }

@@ -43,6 +43,11 @@ impl NodeToken {
         })
     }
 
+    /// Whether these are the CAs of the token's cluster.
+    pub fn trusts(&self, ca_pem: &str) -> bool {
+        fingerprint(ca_pem).is_ok_and(|found| found == self.authority)
+    }
+
     /// The cluster's CA certificate, from the first master that answers.
     pub fn authority<'a>(&'a self, masters: &'a [String]) -> BoxFuture<'a, Result<String>> {
         Box::pin(dial::authority_of_any(masters, &self.authority))

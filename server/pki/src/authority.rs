@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use raft_node::{Certificate, MASTERS_GROUP, PEER_NAME, REPLICAS_GROUP};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
@@ -15,7 +15,8 @@ use rcgen::{
 };
 
 use crate::certificates::{BundleEntry, CertificateInfo, entries};
-use crate::{CertifiedKey, read_file, write_private, write_public};
+use crate::certified_key::{key_files, recover_files};
+use crate::{CertifiedKey, read_file};
 
 /// How long certificates are valid: a year, as kubeadm's.
 pub const VALIDITY: Duration = Duration::from_hours(365 * 24);
@@ -163,18 +164,20 @@ impl CertificateAuthority {
         if key.exists() { Self::open_or_generate(cert, key).map(Some) } else { Ok(None) }
     }
 
-    /// Reads `ca.crt` and `ca.key` of a folder, or makes them.
+    /// Reads `ca.crt` and `ca.key` of a folder, or makes them if neither exists.
     pub fn open_or_generate(cert: &Path, key: &Path) -> Result<Self> {
+        recover_files(cert, key)?;
         if key.exists() {
             return Self::from_pem(read_file(cert)?, read_file(key)?)
                 .with_context(|| format!("{} and its key are no certificate authority", cert.display()));
         }
+        ensure!(!cert.exists(), "{} is missing: copy the key of {} there", key.display(), cert.display());
         let authority = Self::generate()?;
         for folder in [cert.parent(), key.parent()].into_iter().flatten() {
             fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
         }
-        write_public(cert, authority.cert_pem.as_bytes())?;
-        write_private(key, authority.key_pem.as_bytes())?;
+        let pair = CertifiedKey { cert_pem: authority.cert_pem.clone(), key_pem: authority.key_pem.clone() };
+        pair.write_key_last(cert, key)?;
         Ok(authority)
     }
 
@@ -222,7 +225,7 @@ impl CertificateAuthority {
 
     /// As [`CertificateAuthority::read_or_issue`], by a policy of the caller's.
     pub fn read_or_renew(&self, stem: &Path, subject: &Subject, renewal: &RenewalPolicy) -> Result<CertifiedKey> {
-        if stem.with_extension("key").exists() {
+        if key_files(stem)[1].exists() {
             let pair = CertifiedKey::read(stem)?;
             if !renewal.is_due(&pair)? {
                 return Ok(pair);
@@ -250,7 +253,8 @@ impl Default for RenewalPolicy {
 }
 
 impl RenewalPolicy {
-    fn is_due(&self, pair: &CertifiedKey) -> Result<bool> {
+    /// Whether this certificate is to be issued again.
+    pub fn is_due(&self, pair: &CertifiedKey) -> Result<bool> {
         let CertificateInfo { not_before, not_after, .. } = CertificateInfo::read("", &pair.cert_pem)?;
         let now = trireme_process::clock::now_us() / 1_000_000;
         Ok(self.force || is_due(not_before, not_after, now))

@@ -76,6 +76,18 @@ pub struct BundleEntry {
     pub(crate) public_key: Vec<u8>,
 }
 
+impl BundleEntry {
+    /// Whether a bundle has a certificate with the same key.
+    pub fn is_in(&self, bundle: &str) -> bool {
+        entries(bundle).iter().any(|other| other.public_key == self.public_key)
+    }
+}
+
+/// Whether two bundles have a CA in common.
+pub fn share_a_ca(one: &str, other: &str) -> bool {
+    entries(one).iter().any(|ca| ca.is_in(other))
+}
+
 /// The certificates of a PEM text that can be read.
 pub fn entries(pem: &str) -> Vec<BundleEntry> {
     let entry = |pem: String| {

@@ -1,11 +1,11 @@
 //! A certificate with its private key, in two PEM files.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::certificates::entries;
+use crate::certificates::{self, entries};
 use crate::{key_formats, read_file, write_private, write_public};
 
 /// The ending of a key that waits for its certificate.
@@ -20,11 +20,28 @@ pub struct CertifiedKey {
     pub key_pem: String,
 }
 
+/// The files of a certificate and its key: `<stem>.crt` and `<stem>.key`.
+///
+/// Earlier releases dropped the last dotted part of the name. Such files stay in use if they hold the certificate of that name.
+pub fn key_files(stem: &Path) -> [PathBuf; 2] {
+    let full = ["crt", "key"].map(|ending| stem.with_added_extension(ending));
+    let short = ["crt", "key"].map(|ending| stem.with_extension(ending));
+    if full == short || full[0].exists() {
+        return full;
+    }
+    let is_own = read_file(&short[0])
+        .and_then(|pem| certificates::parse(&pem))
+        .is_ok_and(|found| stem.file_name().is_some_and(|name| name == found.user.trim_start_matches("system:node:")));
+    // As in `--identity=admin.crt`.
+    let names_a_file = stem.is_file() && short[0].exists();
+    if is_own || names_a_file { short } else { full }
+}
+
 impl CertifiedKey {
     /// Reads `<stem>.crt` and `<stem>.key`.
     pub fn read(stem: &Path) -> Result<Self> {
-        let read = |ext: &str| read_file(&stem.with_extension(ext));
-        Ok(Self { cert_pem: read("crt")?, key_pem: read("key")? })
+        let [cert, key] = key_files(stem);
+        Ok(Self { cert_pem: read_file(&cert)?, key_pem: read_file(&key)? })
     }
 
     /// Writes `<stem>.crt` and `<stem>.key`, the key readable by its owner only.
@@ -32,32 +49,43 @@ impl CertifiedKey {
         if let Some(folder) = stem.parent() {
             fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
         }
+        let [cert, key] = key_files(stem);
         // Each file is whole; a process that reads between the two writes finds that they do not fit, and reads again.
-        write_private(&stem.with_extension("key"), self.key_pem.as_bytes())?;
-        write_public(&stem.with_extension("crt"), self.cert_pem.as_bytes())
+        write_private(&key, self.key_pem.as_bytes())?;
+        write_public(&cert, self.cert_pem.as_bytes())
     }
 
     /// As [`Self::write`], for a pair that cannot be issued again without the old one: after a crash [`Self::recover`] leaves one
     /// of the two.
     pub fn replace(&self, stem: &Path) -> Result<()> {
-        write_private(&stem.with_extension(NEXT_KEY), self.key_pem.as_bytes())?;
-        write_public(&stem.with_extension("crt"), self.cert_pem.as_bytes())?;
-        take_next_key(stem)
+        let [cert, key] = key_files(stem);
+        self.write_key_last(&cert, &key)
+    }
+
+    pub(crate) fn write_key_last(&self, cert: &Path, key: &Path) -> Result<()> {
+        write_private(&key.with_extension(NEXT_KEY), self.key_pem.as_bytes())?;
+        write_public(cert, self.cert_pem.as_bytes())?;
+        take_next_key(key)
     }
 
     /// Finishes a [`Self::replace`] that has written its certificate.
     pub fn recover(stem: &Path) -> Result<()> {
-        let read = |ext: &str| read_file(&stem.with_extension(ext));
-        let (Ok(key_pem), Ok(cert_pem)) = (read(NEXT_KEY), read("crt")) else { return Ok(()) };
-        let key = key_formats::key_pair(&key_pem)?;
-        let fits = entries(&cert_pem).first().is_some_and(|leaf| leaf.public_key == key.public_key_raw());
-        if fits { take_next_key(stem) } else { Ok(()) }
+        let [cert, key] = key_files(stem);
+        recover_files(&cert, &key)
     }
 }
 
-fn take_next_key(stem: &Path) -> Result<()> {
-    let key = stem.with_extension("key");
-    fs::rename(stem.with_extension(NEXT_KEY), &key).with_context(|| format!("writing {}", key.display()))
+pub(crate) fn recover_files(cert: &Path, key: &Path) -> Result<()> {
+    let (Ok(key_pem), Ok(cert_pem)) = (read_file(&key.with_extension(NEXT_KEY)), read_file(cert)) else {
+        return Ok(());
+    };
+    let next = key_formats::key_pair(&key_pem)?;
+    let fits = entries(&cert_pem).first().is_some_and(|leaf| leaf.public_key == next.public_key_raw());
+    if fits { take_next_key(key) } else { Ok(()) }
+}
+
+fn take_next_key(key: &Path) -> Result<()> {
+    fs::rename(key.with_extension(NEXT_KEY), key).with_context(|| format!("writing {}", key.display()))
 }
 
 #[cfg(test)]
@@ -77,6 +105,16 @@ mod tests {
             fs::write(stem.with_extension("crt"), &expected.cert_pem).unwrap();
             CertifiedKey::recover(&stem).unwrap();
             assert_eq!(CertifiedKey::read(&stem).unwrap().key_pem, expected.key_pem);
+        }
+    }
+
+    #[test]
+    fn a_shortened_file_name_serves_only_its_own_node() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = |name: &str| folder.path().join(name);
+        CertificateAuthority::generate().unwrap().issue(&Subject::node("web.east")).unwrap().write(&at("web")).unwrap();
+        for (stem, expected) in [("web.east", "web.key"), ("web.west", "web.west.key"), ("web.crt", "web.key")] {
+            assert_eq!(key_files(&at(stem))[1], at(expected));
         }
     }
 }

@@ -39,6 +39,20 @@ pub fn write_public(path: &Path, bytes: &[u8]) -> Result<()> {
     write_whole(path, bytes, 0o644)
 }
 
+/// Saves a key's file under another name, unless it is missing or has the content that is about to replace it.
+pub fn keep_copy(path: &Path, replacement: &str) -> Result<()> {
+    if !path.exists() {
+        return Ok(());
+    }
+    let present = read_file(path)?;
+    if present != replacement {
+        let copy = path.with_added_extension(format!("replaced-{}", trireme_process::clock::now_us()));
+        write_private(&copy, present.as_bytes())?;
+        tracing::warn!("replacing {}; its content is kept in {}", path.display(), copy.display());
+    }
+    Ok(())
+}
+
 fn write_whole(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     let partial = path.with_extension("partial");
     // What a crash has left may have the mode of a certificate.

@@ -116,7 +116,8 @@ impl Keyring {
         Self::parse(&crate::read_file(path)?, &path.display().to_string())
     }
 
-    fn parse(text: &str, what: &str) -> Result<Self> {
+    /// Parses the text of a keyring's file. Errors call it `what`.
+    pub fn parse(text: &str, what: &str) -> Result<Self> {
         let keys: Option<Vec<Key>> =
             text.lines().map(str::trim).filter(|line| !line.is_empty()).map(Key::parse).collect();
         let keys = keys.with_context(|| format!("{what} holds a damaged key"))?;
@@ -154,6 +155,11 @@ impl Keyring {
         ensure!(self.keys.iter().any(|key| key.id < active && !key.is_retired), "no older key is in use");
         self.keys.iter_mut().for_each(|key| key.is_retired = key.id < active);
         Ok(())
+    }
+
+    /// Whether this keyring decrypts everything that the other one does.
+    pub fn has_keys_of(&self, other: &Self) -> bool {
+        other.keys.iter().all(|theirs| self.keys.iter().any(|own| own.id == theirs.id && own.bytes == theirs.bytes))
     }
 
     /// Equal for equal keyrings, and no secret.

@@ -18,4 +18,4 @@ pub mod upgrade_key;
 
 pub use authority::{CertificateAuthority, RenewalPolicy, Subject, VALIDITY};
 pub use certified_key::CertifiedKey;
-pub use files::{read_file, write_private, write_public};
+pub use files::{keep_copy, read_file, write_private, write_public};

@@ -5,10 +5,12 @@
 
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
+
+pub use crate::certified_key::key_files;
 
 /// How often files are checked: a person who waits sees it work, and a few calls of `stat` cost nothing.
 const EVERY: Duration = Duration::from_secs(2);
@@ -30,11 +32,6 @@ impl From<Metadata> for FileVersion {
 
 fn versions(files: &[PathBuf]) -> Vec<Option<FileVersion>> {
     files.iter().map(|path| std::fs::metadata(path).ok().map(FileVersion::from)).collect()
-}
-
-/// The files of a certificate and its key.
-pub fn key_files(stem: &Path) -> [PathBuf; 2] {
-    [stem.with_extension("crt"), stem.with_extension("key")]
 }
 
 /// Calls `reload` whenever a file has changed, for ever. It fails while only one of two files is new: then the old certificate stays

@@ -103,6 +103,18 @@ pub fn names_and_issuer(cert_pem: &str) -> Result<(Vec<String>, String)> {
     Ok((names.filter_map(text).collect(), certificate.issuer().to_string()))
 }
 
+/// Adds the names that a list lacks, in the form in which [`names_and_issuer`] returns them. Returns whether there were any.
+pub fn add_names(names: &mut Vec<String>, wanted: &[String]) -> bool {
+    let count = names.len();
+    for name in wanted {
+        let name = name.parse::<IpAddr>().map_or_else(|_| name.clone(), |address| address.to_string());
+        if !names.contains(&name) {
+            names.push(name);
+        }
+    }
+    names.len() > count
+}
+
 fn text(name: &GeneralName<'_>) -> Option<String> {
     match *name {
         GeneralName::DNSName(name) => Some(name.to_owned()),

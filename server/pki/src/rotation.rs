@@ -64,8 +64,7 @@ impl CertificateAuthority {
 
     /// Whether an earlier CA is still trusted.
     pub fn trusts_predecessor(&self) -> bool {
-        let trusted = entries(&self.cert_pem);
-        self.predecessors().iter().any(|earlier| trusted.iter().any(|it| it.public_key == earlier.public_key))
+        self.predecessors().iter().any(|earlier| earlier.is_in(&self.cert_pem))
     }
 
     /// The first stage: a new CA is trusted beside this one.
@@ -113,9 +112,8 @@ impl CaFiles {
         let old = CertificateAuthority::open(&cert, &key)?.context("this master has no ca.key in its --tls-dir")?;
         let new = CertificateAuthority::from_pem(self.certificates, self.keys)?;
         ensure!(new.own.public_key == new.issuer.key().public_key_raw(), "no certificate fits the key");
-        let has = |bundle: &str, ca: &BundleEntry| entries(bundle).iter().any(|it| it.public_key == ca.public_key);
-        ensure!(has(&old.cert_pem, &new.own), "this master does not trust {} yet", new.own.subject);
-        ensure!(has(&new.cert_pem, &old.own), "{} still signs on this master", old.own.subject);
+        ensure!(new.own.is_in(&old.cert_pem), "this master does not trust {} yet", new.own.subject);
+        ensure!(old.own.is_in(&new.cert_pem), "{} still signs on this master", old.own.subject);
         let path = tls_dir.join("kubeconfig");
         if let Ok(text) = fs::read_to_string(&path) {
             write_private(&path, kubeconfig::swapped(&text, &old.cert_pem, &new.cert_pem).as_bytes())?;
