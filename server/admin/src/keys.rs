@@ -11,6 +11,7 @@ use futures::future::LocalBoxFuture;
 use trireme_endpoints::monitoring::cluster::{self, ClusterReport};
 use trireme_endpoints::reencryption::{self, Progress};
 use trireme_pki::keyring::Keyring;
+use trireme_process::confirmation::Confirmation;
 use trireme_process::say;
 
 use crate::kubeconfig::KubeconfigArgs;
@@ -25,6 +26,8 @@ pub struct Args {
     files: Vec<PathBuf>,
     #[command(flatten)]
     cluster: KubeconfigArgs,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -52,10 +55,16 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             Step::Add => keyring.add()?,
             Step::Promote => keyring.promote()?,
             Step::Reencrypt => return reencrypt(&client).await,
-            Step::Retire => keyring.retire()?,
+            Step::Retire => {
+                keyring.retire()?;
+                args.confirmation.ask("All ServiceAccount tokens that older keys have signed will stop working.")?;
+            }
         }
         args.files.iter().try_for_each(|file| keyring.write(file))?;
         say!("written; restart the masters with this secrets.key, one after the other");
+        if matches!(args.step, Step::Add) {
+            say!("Save the recovery key again (`trireme snapshot recovery-key`): the old copy opens no later backup.");
+        }
         Ok(())
     })
 }

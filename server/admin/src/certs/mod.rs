@@ -1,5 +1,6 @@
 //! `trireme certs`: the certificates of a cluster whose masters do not share a folder (docker compose, machines).
 
+mod overwrite;
 mod revocations;
 mod rotation;
 
@@ -11,9 +12,15 @@ use anyhow::{Context, Result, anyhow};
 use api_duration::flag;
 use futures::future::LocalBoxFuture;
 use trireme_pki::certificates::{self, CertificateInfo};
-use trireme_pki::keyring::Keyring;
-use trireme_pki::{CertificateAuthority, RenewalPolicy, Subject, kubeconfig, write_private};
+use trireme_pki::reload::key_files;
+use trireme_pki::renewal::{add_names, names_and_issuer};
+use trireme_pki::{
+    CertificateAuthority, CertifiedKey, RenewalPolicy, Subject, keep_copy, kubeconfig, write_private, write_public,
+};
+use trireme_process::confirmation::Confirmation;
 use trireme_process::say;
+
+use crate::cluster::access::client_certificate;
 
 /// [`trireme_pki::VALIDITY`], as the flags show it.
 const VALID_DAYS: &str = "365";
@@ -38,10 +45,15 @@ enum Command {
     /// Replace the cluster's CA while it serves; the old one stays trusted. As root on a master of `trireme install`.
     RotateCa(rotation::Args),
     /// Stop trusting the CA that `rotate-ca` has replaced.
-    RetireCa(rotation::Args),
+    RetireCa {
+        #[command(flatten)]
+        args: rotation::Args,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     /// Print when certificates expire, and their serial numbers.
     Show {
-        /// PEM files.
+        /// PEM files or kubeconfigs.
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
@@ -67,7 +79,7 @@ struct Issue {
     /// A master and the folder for its --tls-dir; once for each.
     #[arg(long = "master", value_name = "NAME=FOLDER")]
     masters: Vec<NamedFolder>,
-    /// Further names and addresses by which clients know the masters.
+    /// Further names and addresses by which clients know the masters. A certificate keeps the names that it has.
     #[arg(long = "san", value_name = "NAME")]
     names: Vec<String>,
     /// A node and the folder for its --tls-dir; once for each.
@@ -104,6 +116,8 @@ struct Client {
     /// Gets <user>.crt, <user>.key and ca.crt.
     #[arg(long)]
     out: PathBuf,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl Client {
@@ -122,8 +136,18 @@ impl Client {
             ..Subject::default()
         };
         anyhow::ensure!(!self.user.contains(['/', '\\']), "{} cannot be the name of a file", self.user);
-        authority.issue_for(&subject, self.valid_days)?.write(&self.out.join(&self.user))?;
-        std::fs::write(self.out.join("ca.crt"), &authority.cert_pem)?;
+        let stem = self.out.join(&self.user);
+        overwrite::check_user(&stem, &self.user)?;
+        if overwrite::is_of_a_master(&self.out) {
+            overwrite::check_cluster(&self.out, Some(&authority))?;
+        }
+        let [_, key] = key_files(&stem);
+        if key.exists() {
+            self.confirmation.ask(&format!("This replaces {} and its certificate.", key.display()))?;
+            say!("replacing {}", key.display());
+        }
+        authority.issue_for(&subject, self.valid_days)?.write(&stem)?;
+        overwrite::write_ca(&self.out, &authority)?;
         say!("{} is in {}", self.user, self.out.display());
         Ok(())
     }
@@ -158,7 +182,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             Command::Revoke(revoke) => revoke.run().await,
             Command::Revocations(list) => list.run().await,
             Command::RotateCa(args) => rotation::rotate(&args).await,
-            Command::RetireCa(args) => rotation::retire(&args).await,
+            Command::RetireCa { args, confirmation } => rotation::retire(&args, confirmation).await,
             Command::Show { files } => show(&files),
             Command::Kubeconfig { admin } => {
                 let path = admin.join("kubeconfig");
@@ -172,7 +196,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
 
 fn show(files: &[PathBuf]) -> Result<()> {
     for path in files {
-        let pem = std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
+        let pem = client_certificate(path).with_context(|| format!("reading {}", path.display()))?;
         let certificate = CertificateInfo::read("", &pem).with_context(|| path.display().to_string())?;
         let days = (certificate.not_after - trireme_process::clock::now_us() / 1_000_000) as f64 / 86_400.0;
         let until = api_kinds::time::rfc3339(certificate.not_after * 1_000_000);
@@ -202,21 +226,25 @@ impl Issue {
     }
 
     fn run(&self) -> Result<()> {
-        let authority =
-            CertificateAuthority::open_or_generate(&self.authority.join("ca.crt"), &self.authority.join("ca.key"))?;
-        let keyring = Keyring::open_or_generate(&self.authority.join("secrets.key"))?;
-        let renewal = RenewalPolicy { validity: self.valid_days, force: self.renew };
-        let issue = |stem: &Path, subject: &Subject| authority.read_or_renew(stem, subject, &renewal);
-        let trusted = |folder: &Path| {
-            std::fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
-            let path = folder.join("ca.crt");
-            std::fs::write(&path, &authority.cert_pem).with_context(|| format!("writing {}", path.display()))
-        };
+        let cert = self.authority.join("ca.crt");
+        let key = self.authority.join("ca.key");
+        let existing = CertificateAuthority::open(&cert, &key)?;
+        let named = self.masters.iter().chain(&self.nodes).map(|named| &named.folder);
+        for folder in named.chain(&self.trust).chain([&self.admin]) {
+            overwrite::check_cluster(folder, existing.as_ref())?;
+        }
+        for node in &self.nodes {
+            overwrite::check_user(&node.folder.join(&node.name), &Subject::node(&node.name).common_name)?;
+        }
+        let authority = CertificateAuthority::open_or_generate(&cert, &key)?;
+        let keyrings: Vec<PathBuf> = self.masters.iter().map(|master| master.folder.join("secrets.key")).collect();
+        overwrite::distribute_keyring(&self.authority.join("secrets.key"), &keyrings)?;
+        let issue = |stem: &Path, subject: &Subject| self.issue(&authority, stem, subject, &[]);
+        let trusted = |folder: &Path| overwrite::write_ca(folder, &authority);
         for master in &self.masters {
-            let names: Vec<String> = std::iter::once(&master.name).chain(&self.names).cloned().collect();
-            issue(&master.folder.join("apiserver"), &Subject::api_server(&names))?;
+            let subject = Subject::api_server(std::slice::from_ref(&master.name));
+            self.issue(&authority, &master.folder.join("apiserver"), &subject, &self.names)?;
             issue(&master.folder.join("peer"), &Subject::master(&master.name))?;
-            keyring.write(&master.folder.join("secrets.key"))?;
             trusted(&master.folder)?;
         }
         for node in &self.nodes {
@@ -231,6 +259,40 @@ impl Issue {
         trusted(&self.admin)?;
         let config = kubeconfig::administrator(&self.server, &authority.cert_pem, &admin);
         write_private(&self.admin.join("kubeconfig"), config.as_bytes())
+    }
+
+    /// Issues a certificate that is missing, is due, or lacks one of the `required` names.
+    fn issue(
+        &self,
+        authority: &CertificateAuthority,
+        stem: &Path,
+        subject: &Subject,
+        required: &[String],
+    ) -> Result<CertifiedKey> {
+        let mut subject = subject.clone();
+        add_names(&mut subject.names, required);
+        let policy = RenewalPolicy { validity: self.valid_days, force: self.renew };
+        let Ok(old) = CertifiedKey::read(stem) else { return authority.read_or_renew(stem, &subject, &policy) };
+        let (mut names, issuer) = names_and_issuer(&old.cert_pem).with_context(|| stem.display().to_string())?;
+        let lacks_names = add_names(&mut names, required);
+        add_names(&mut subject.names, &names);
+        let files = key_files(stem);
+        let is_own = issuer == authority.own.subject;
+        if policy.is_due(&old)? {
+            if !is_own {
+                files.iter().try_for_each(|file| keep_copy(file, ""))?;
+            }
+            return authority.read_or_renew(stem, &subject, &policy);
+        }
+        if lacks_names && is_own {
+            let new = authority.certify(&old.key_pem, &subject, self.valid_days)?;
+            write_public(&files[0], new.cert_pem.as_bytes())?;
+            return Ok(new);
+        }
+        if lacks_names {
+            say!("{} lacks a name of --san, but was issued by {issuer}: --renew replaces it", files[0].display());
+        }
+        Ok(old)
     }
 }
 

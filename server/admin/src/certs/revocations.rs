@@ -8,18 +8,22 @@ use api_client::v1;
 use api_json::{Value, json};
 use api_kinds::time::rfc3339;
 use trireme_pki::certificates;
+use trireme_process::confirmation::Confirmation;
 use trireme_process::say;
 
-use crate::cluster::access::ClusterAccess;
+use crate::cluster::access::{ClusterAccess, client_certificate};
 use crate::output::Output;
 
 /// How long a call may take: longer than an election with its retries.
 const DEADLINE: Duration = Duration::from_secs(30);
 
+const LOCKOUT: &str = "That includes your own certificate. The administrator gets a new one from `trireme install` on an installed \
+                       master, from `trireme local renew`, or from `trireme certs issue --renew`.";
+
 /// `trireme certs revoke`
 #[derive(Debug, clap::Args)]
 pub struct Revoke {
-    /// PEM files of certificates.
+    /// PEM files of certificates, or kubeconfigs.
     #[arg(required_unless_present_any = ["serials", "users"])]
     files: Vec<PathBuf>,
     /// The serial number of a certificate, hexadecimal; once for each.
@@ -30,14 +34,24 @@ pub struct Revoke {
     users: Vec<String>,
     #[command(flatten)]
     access: ClusterAccess,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl Revoke {
     pub async fn run(self) -> Result<()> {
-        let Self { files, mut serials, users, access } = self;
+        let Self { files, mut serials, users, access, confirmation } = self;
         for path in &files {
             serials.push(serial_of(path).with_context(|| format!("reading {}", path.display()))?);
         }
+        let own = certificates::parse(&access.kubernetes()?.cert_pem)?;
+        let is_own = |serial: &String| raft_node::Certificate::normalize_serial(serial).as_ref() == Some(&own.serial);
+        let locks_out = users.contains(&own.user) || serials.iter().any(is_own);
+        let of_users = users.iter().map(|user| format!("all certificates of {user}"));
+        let all: Vec<String> =
+            of_users.chain(serials.iter().map(|serial| format!("the certificate {serial}"))).collect();
+        let warning = if locks_out { format!("\n{LOCKOUT}") } else { String::new() };
+        confirmation.ask(&format!("This revokes {}, and cannot be undone.{warning}", all.join(", ")))?;
         let request = v1::RevokeRequest { serials: serials.clone(), users: users.clone() };
         let note = access.client(DEADLINE)?.revoke(request).await.context("revoking")?;
         for serial in serials {
@@ -45,6 +59,9 @@ impl Revoke {
         }
         for user in users {
             say!("the certificates of {user} are revoked; those that are issued from now on are good");
+        }
+        if locks_out {
+            say!("{LOCKOUT}");
         }
         if !note.is_empty() {
             say!("{note}");
@@ -55,7 +72,7 @@ impl Revoke {
 
 /// The serial number of the first certificate in a file.
 fn serial_of(path: &Path) -> Result<String> {
-    let pem = std::fs::read_to_string(path)?;
+    let pem = client_certificate(path)?;
     let first =
         x509_parser::pem::Pem::iter_from_buffer(pem.as_bytes()).flatten().find(|pem| pem.label == "CERTIFICATE");
     let is_ca = first.is_some_and(|first| first.parse_x509().is_ok_and(|parsed| parsed.is_ca()));

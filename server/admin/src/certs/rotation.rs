@@ -15,6 +15,7 @@ use trireme_endpoints::monitoring::cluster::{self, ClusterReport};
 use trireme_install::{Installation, TLS, administrator_access, wait_until};
 use trireme_pki::CertificateAuthority;
 use trireme_pki::certificates::entries;
+use trireme_process::confirmation::Confirmation;
 use trireme_process::say;
 
 /// Between two lists of all nodes.
@@ -55,10 +56,11 @@ pub async fn rotate(args: &Args) -> Result<()> {
     Ok(())
 }
 
-pub async fn retire(args: &Args) -> Result<()> {
+pub async fn retire(args: &Args, confirmation: Confirmation) -> Result<()> {
     let (rotation, ca) = Rotation::begin(args).await?;
     ensure!(ca.has_predecessor() && !ca.has_successor(), "run `trireme certs rotate-ca` to its end first");
     if ca.trusts_predecessor() {
+        confirmation.ask("All kubeconfigs and client certificates from before the rotation will stop working.")?;
         rotation.reach(&ca, "have certificates of the new CA").await?;
     }
     rotation.reach(&ca.alone()?, "trust the new CA alone").await?;

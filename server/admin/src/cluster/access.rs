@@ -129,6 +129,16 @@ pub fn read(text: impl AsRef<[u8]>) -> Result<Options> {
     })
 }
 
+/// The text of a PEM file, or the client certificate of a kubeconfig's current context.
+pub fn client_certificate(path: &Path) -> Result<String> {
+    let text = std::fs::read_to_string(path)?;
+    if text.contains("-----BEGIN ") {
+        return Ok(text);
+    }
+    let options = read(text).context("it is neither a PEM certificate nor a kubeconfig with one")?;
+    Ok(options.tls.context("it has no certificate")?.cert_pem)
+}
+
 fn named<'a>(config: &'a Value, list: &str, name: &str, field: &str) -> Result<&'a Value> {
     let entries = config[list].as_array().map(Vec::as_slice).unwrap_or_default();
     let entry = entries.iter().find(|entry| entry["name"] == name);

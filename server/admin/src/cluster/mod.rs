@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use api_client::{Client, v1};
+use trireme_process::confirmation::Confirmation;
 
 use crate::output::Output;
 use access::ClusterAccess;
@@ -66,11 +67,15 @@ enum Command {
     Remove {
         /// Name or id.
         member: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Delete a Node, and revoke its certificates: the machine needs a token to come back.
     RemoveNode {
         /// The name of the Node.
         node: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Hand leadership to a member.
     Transfer {
@@ -104,11 +109,16 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
                 let note = client.demote(&member).await.with_context(|| format!("demoting {member}"))?;
                 print::changed(output, &member, "does not vote any more", &note)
             }
-            Command::Remove { member } => {
+            Command::Remove { member, confirmation } => {
+                confirmation.ask(&format!(
+                    "This stops the master {member} and revokes its certificates. It needs a token to come back."
+                ))?;
                 let note = client.remove(&member).await.with_context(|| format!("removing {member}"))?;
                 print::changed(output, &member, "is removed", &note)
             }
-            Command::RemoveNode { node } => remove_node::run(&client, args.access.kubernetes()?, output, &node).await,
+            Command::RemoveNode { node, confirmation } => {
+                remove_node::run(&client, args.access.kubernetes()?, output, &node, confirmation).await
+            }
             Command::Transfer { member } => {
                 let note = client.transfer_leadership(&member).await;
                 print::changed(

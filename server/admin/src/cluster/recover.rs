@@ -64,10 +64,10 @@ impl Recover {
         explain(&survivor, output);
         say!("\n{name} is a cluster of its own now, {cluster_id}. Start it as before.");
         say!(
-            "The other masters of {} are refused by it for ever: stop them, empty their folders, and take them in",
+            "It refuses the other masters of {}. Keep them stopped: they could still serve each other.",
             survivor.cluster_id
         );
-        say!("again with `trireme cluster add`. Do not let clients near them: they may still serve each other.");
+        say!("Once you have checked the data, take each of them in again with `trireme cluster add --name NAME`.");
         Ok(())
     }
 }

@@ -6,6 +6,8 @@
 mod catching_up;
 #[path = "trust/joining.rs"]
 mod joining;
+#[path = "trust/overwriting.rs"]
+mod overwriting;
 #[path = "trust/removal.rs"]
 mod removal;
 #[path = "trust/revocation.rs"]
