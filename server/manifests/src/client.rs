@@ -1,7 +1,7 @@
 //! Requests to the master's own API, in process. They pass audit and admission like any other.
 
 use anyhow::{Context, Result, bail};
-use api_json::{Value, json};
+use api_json::Value;
 use api_rest::Identity;
 use api_types::meta::PartialObjectMetadata;
 use api_types::{View, fill};
@@ -16,7 +16,7 @@ use tower::ServiceExt;
 const NAME: &str = "trireme-manifests";
 
 /// The annotation of applied objects. No other is deleted, whatever somebody has written into an inventory.
-const MARK: &str = "trireme.io/from-manifests";
+pub const MARK: &str = "trireme.io/from-manifests";
 
 /// An object that was applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,18 +56,6 @@ impl Client {
         fill!(marked, metadata: { annotations: { MARK => "true" } });
         let stored = self.call(Method::PATCH, &query, marked.json()).await?.context("its namespace does not exist")?;
         Ok(Applied { path, uid: stored["metadata"]["uid"].as_str().unwrap_or_default().to_owned() })
-    }
-
-    /// Deletes an object, and not another that has taken its name.
-    pub async fn delete(&self, Applied { path, uid }: &Applied) -> Result<()> {
-        if self.get(path).await?.is_some_and(|stored| {
-            let metadata = PartialObjectMetadata::of(&stored).metadata();
-            metadata.uid() == uid && metadata.annotations().contains_key(MARK)
-        }) {
-            let options = json!({"preconditions": {"uid": uid}, "propagationPolicy": "Background"});
-            self.call(Method::DELETE, path, &options).await?;
-        }
-        Ok(())
     }
 
     async fn path_of(&self, object: &Value) -> Result<String> {

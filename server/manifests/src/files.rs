@@ -1,6 +1,6 @@
 //! The files of a directory of manifests, and the objects in them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use std::{fs, io};
@@ -8,28 +8,54 @@ use std::{fs, io};
 use anyhow::{Context, Result, anyhow, ensure};
 use api_json::Value;
 use api_schema::yaml::{self, PlainScalars};
+use trireme_process::config_file::whitespace_hint;
 
-/// Size and time of the last change of each file, by name.
-pub type Listing = BTreeMap<String, Option<(u64, SystemTime)>>;
+/// Size and time of the last change of each file, by its path within the directory.
+pub type Listing = BTreeMap<PathBuf, Option<(u64, SystemTime)>>;
 
-/// The manifests of a directory. Editors' temporary files and subdirectories are left out.
+/// The manifests of a directory and its subdirectories, without hidden ones.
 pub fn list(directory: &Path) -> io::Result<Listing> {
     let mut listing = Listing::new();
-    for entry in fs::read_dir(directory)? {
-        let path: PathBuf = entry?.path();
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if !name.starts_with('.') && [".yaml", ".yml", ".json"].iter().any(|ending| name.ends_with(ending)) {
-            listing.insert(name, fs::metadata(&path).and_then(|file| Ok((file.len(), file.modified()?))).ok());
-        }
-    }
+    add_files(directory, Path::new(""), &mut BTreeSet::new(), &mut listing)?;
     Ok(listing)
 }
 
+fn add_files(root: &Path, within: &Path, visited: &mut BTreeSet<PathBuf>, listing: &mut Listing) -> io::Result<()> {
+    // Links can form a cycle.
+    if !visited.insert(root.join(within).canonicalize()?) {
+        return Ok(());
+    }
+    for entry in fs::read_dir(root.join(within))? {
+        let entry = entry?;
+        let path = within.join(entry.file_name());
+        let name = entry.file_name().to_string_lossy().to_lowercase();
+        if name.starts_with('.') || name == "lost+found" {
+            continue;
+        }
+        let found = fs::metadata(entry.path());
+        if found.as_ref().is_ok_and(fs::Metadata::is_dir) {
+            // An unreadable directory counts as an unreadable file: it is reported, and nothing is deleted.
+            if add_files(root, &path, visited, listing).is_err() {
+                listing.insert(path, None);
+            }
+        } else if [".yaml", ".yml", ".json"].iter().any(|ending| name.ends_with(ending)) {
+            listing.insert(path, found.and_then(|file| Ok((file.len(), file.modified()?))).ok());
+        }
+    }
+    Ok(())
+}
+
+/// Reads the objects of a file.
+pub fn read(path: &Path) -> Result<Vec<Value>> {
+    let text = fs::read(path)?;
+    objects(&text).map_err(|error| anyhow!("{error:#}{}", whitespace_hint(&text)))
+}
+
 /// The objects of a file: of all its documents, and the items of lists.
-pub fn objects(file: &[u8]) -> Result<Vec<Value>> {
+fn objects(file: &[u8]) -> Result<Vec<Value>> {
     let text = yaml::decode(file).map_err(anyhow::Error::msg)?;
     // An editor that has truncated the file and not written it yet must not delete its objects.
-    ensure!(!text.trim().is_empty(), "the file is empty: remove it to delete its objects");
+    ensure!(!text.trim().is_empty(), "the file is empty, so nothing is deleted");
     let mut objects = Vec::new();
     for (line, document) in documents(&text) {
         let place = || format!("the document at line {line}");

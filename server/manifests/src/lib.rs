@@ -1,11 +1,13 @@
-//! The directory of manifests: a master applies the objects in its files, keeps them so, and deletes those that are in none.
+//! The directory of manifests: a master applies the objects in its files, keeps them so, and prunes those that are in none.
 //!
 //! Each master has an inventory of what it has applied, a ConfigMap in `kube-system`. Nothing is deleted while a file cannot be
 //! read or applied, while the directory is missing, or while another master's inventory has the object.
 
 mod client;
 mod files;
+mod prune;
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -23,6 +25,9 @@ const LOOK_PERIOD: Duration = Duration::from_secs(2);
 /// All is applied again after this, which undoes changes by hand. It writes only what differs.
 const APPLY_PERIOD: Duration = Duration::from_secs(60);
 const INVENTORIES: &str = "/api/v1/namespaces/kube-system/configmaps?labelSelector=trireme.io/manifests";
+
+/// When each object that is in no file is to be pruned, by uid. A round with errors starts the delays again.
+type Missing = BTreeMap<String, Instant>;
 
 /// The master that applies.
 pub struct Master {
@@ -43,6 +48,7 @@ pub fn run(api: Router, master: Master, directory: PathBuf) -> BoxFuture<'static
     Box::pin(async move {
         let client = Client(api);
         let (mut seen, mut reported, mut pause, mut due) = (None, Vec::new(), LOOK_PERIOD, Instant::now());
+        let mut missing = Missing::new();
         loop {
             sleep(LOOK_PERIOD).await;
             let listing = files::list(&directory).with_context(|| format!("reading {}", directory.display()));
@@ -51,11 +57,14 @@ pub fn run(api: Router, master: Master, directory: PathBuf) -> BoxFuture<'static
             } else if Instant::now() < due {
                 continue;
             }
-            let round = async { reconcile(&client, &master, &directory, &listing?).await };
+            let missing_before = std::mem::take(&mut missing);
+            let round =
+                async { reconcile(&client, &master, &directory, &listing?, &missing_before, &mut missing).await };
             let errors = round.await.unwrap_or_else(|error| vec![format!("{error:#}")]);
             errors.iter().filter(|error| !reported.contains(*error)).for_each(|error| tracing::warn!("{error}"));
             // A kind that a CRD of the same round defines is served a moment later.
             due = Instant::now() + if errors.is_empty() { APPLY_PERIOD } else { pause };
+            due = missing.values().copied().fold(due, Instant::min);
             (reported, pause) = (errors, (pause * 2).min(APPLY_PERIOD));
         }
     })
@@ -67,6 +76,8 @@ async fn reconcile(
     master: &Master,
     directory: &Path,
     listing: &files::Listing,
+    missing_before: &Missing,
+    missing: &mut Missing,
 ) -> Result<Vec<String>> {
     let all = client.get(INVENTORIES).await?.unwrap_or_default();
     let all = all["items"].as_array().map(Vec::as_slice).unwrap_or_default();
@@ -77,14 +88,9 @@ async fn reconcile(
     if own.is_empty() && listing.is_empty() {
         return Ok(Vec::new());
     }
-    let (mut errors, mut wanted) = (Vec::new(), Vec::new());
-    for file in listing.keys() {
-        match std::fs::read(directory.join(file)).map_err(Into::into).and_then(|text| files::objects(&text)) {
-            Ok(objects) => wanted.extend(objects.into_iter().map(|object| (file, object))),
-            Err(error) => errors.push(format!("{file}: {error:#}")),
-        }
-    }
-    wanted.sort_by_key(|(_, it)| it["kind"] != "Namespace" && it["kind"] != "CustomResourceDefinition");
+    let read_at = Instant::now();
+    let mut errors = Vec::new();
+    let wanted = wanted_objects(directory, listing, &mut errors);
     let mut applied = BTreeMap::new();
     for (file, object) in wanted {
         match client.apply(&object).await {
@@ -94,14 +100,19 @@ async fn reconcile(
     }
     let (is_complete, foreign) = (errors.is_empty(), others.into_iter().flat_map(entries).collect::<Vec<_>>());
     for earlier in own.into_iter().flat_map(entries) {
-        let is_wanted = applied.contains_key(&earlier.uid) || foreign.iter().any(|it| it.uid == earlier.uid);
-        let is_settled = match is_complete && !is_wanted {
-            true => client.delete(&earlier).await.map_err(|e| errors.push(format!("{}: {e:#}", earlier.path))).is_ok(),
-            false => is_wanted,
-        };
-        if !is_settled {
-            applied.insert(earlier.uid.clone(), earlier);
+        if applied.contains_key(&earlier.uid) || foreign.iter().any(|it| it.uid == earlier.uid) {
+            continue;
         }
+        let prune_at = missing_before.get(&earlier.uid).copied().unwrap_or(read_at + prune::DELAY);
+        if is_complete && read_at < prune_at {
+            missing.insert(earlier.uid.clone(), prune_at);
+        } else if is_complete {
+            match prune::prune(client, &earlier).await {
+                Ok(()) => continue,
+                Err(error) => errors.push(format!("{}: {error:#}", earlier.path)),
+            }
+        }
+        applied.insert(earlier.uid.clone(), earlier);
     }
     let objects = api_json::to_value(applied.values().collect::<Vec<_>>())?.to_string();
     let inventory = json!({
@@ -111,6 +122,33 @@ async fn reconcile(
     });
     client.apply(&inventory).await.context("writing the inventory of manifests")?;
     Ok(errors)
+}
+
+/// The objects to apply, in order, each with its file. Of several definitions, the last in the highest directory counts.
+fn wanted_objects(directory: &Path, listing: &files::Listing, errors: &mut Vec<String>) -> Vec<(String, Value)> {
+    let mut paths: Vec<&PathBuf> = listing.keys().collect();
+    paths.sort_by_key(|path| Reverse(path.components().count()));
+    let mut wanted = Vec::new();
+    let mut positions = BTreeMap::new();
+    for path in paths {
+        let objects = files::read(&directory.join(path));
+        for object in objects.map_err(|error| errors.push(format!("{}: {error:#}", path.display()))).unwrap_or_default()
+        {
+            let position = *positions.entry(identity(&object)).or_insert(wanted.len());
+            let definition = (path.display().to_string(), object);
+            match wanted.get_mut(position) {
+                Some(earlier) => *earlier = definition,
+                None => wanted.push(definition),
+            }
+        }
+    }
+    wanted.sort_by_key(|(_, it)| it["kind"] != "Namespace" && it["kind"] != "CustomResourceDefinition");
+    wanted
+}
+
+fn identity(object: &Value) -> [String; 4] {
+    [&object["apiVersion"], &object["kind"], &object["metadata"]["namespace"], &object["metadata"]["name"]]
+        .map(Value::to_string)
 }
 
 fn entries(inventory: &Value) -> Vec<Applied> {

@@ -1,0 +1,72 @@
+//! Pruning: the deletion of objects that are no longer in any file. It spares those that a file cannot bring back.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use api_json::{Value, json};
+use api_types::View;
+use api_types::meta::PartialObjectMetadata;
+use http::Method;
+
+use crate::client::{Applied, Client, MARK};
+
+/// How long an object must be missing from the files: longer than a download or a template program pauses within a file.
+pub const DELAY: Duration = Duration::from_secs(20);
+
+/// `true` lets an object be pruned whatever it holds, and any other value keeps it.
+const ANNOTATION: &str = "trireme.io/prune";
+
+/// Kinds whose deletion destroys data or other objects.
+const PROTECTED: [&str; 7] = [
+    "CustomResourceDefinition",
+    "Namespace",
+    "Node",
+    "PersistentVolume",
+    "PersistentVolumeClaim",
+    "VolumeSnapshot",
+    "VolumeSnapshotContent",
+];
+
+/// Deletes an object unless it is protected, and never another that has taken its name.
+pub async fn prune(client: &Client, Applied { path, uid }: &Applied) -> Result<()> {
+    let Some(stored) = client.get(path).await? else { return Ok(()) };
+    let metadata = PartialObjectMetadata::of(&stored).metadata();
+    if metadata.uid() != uid || !metadata.annotations().contains_key(MARK) {
+        return Ok(());
+    }
+    let kind = stored["kind"].as_str().unwrap_or_default();
+    let is_kept = match metadata.annotations().get(ANNOTATION) {
+        Some(value) => value != "true",
+        None => PROTECTED.contains(&kind) || owns_data(client, metadata.namespace(), uid).await?,
+    };
+    let name = metadata.name();
+    if is_kept {
+        tracing::warn!(
+            namespace = metadata.namespace(),
+            "{kind} {name:?} is in no manifest, and stays: it lacks {ANNOTATION}=true"
+        );
+        return Ok(());
+    }
+    let options = json!({"preconditions": {"uid": uid}, "propagationPolicy": "Background"});
+    client.call(Method::DELETE, path, &options).await?;
+    tracing::info!(namespace = metadata.namespace(), "deleted {kind} {name:?}, which is in no manifest");
+    Ok(())
+}
+
+/// Whether the garbage collector would delete a claim or a namespace with this object, as with a database of an operator.
+async fn owns_data(client: &Client, namespace: &str, uid: &str) -> Result<bool> {
+    let lists = match namespace {
+        "" => vec!["/api/v1/persistentvolumeclaims".to_owned(), "/api/v1/namespaces".to_owned()],
+        _ => vec![format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims")],
+    };
+    let is_owned = |item: &Value| {
+        PartialObjectMetadata::of(item).metadata().owner_references().iter().any(|owner| owner.uid() == uid)
+    };
+    for path in lists {
+        let list = client.get(&path).await?.unwrap_or_default();
+        if list["items"].as_array().into_iter().flatten().any(is_owned) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
