@@ -7,15 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use api_kube::Client;
-use api_types::certificates::{
-    CertificateSigningRequest, CertificateSigningRequestSpec, CertificateSigningRequestStatus, KeyUsage,
-};
-use api_types::{View, typed};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use rcgen::{CertificateParams, DnType, KeyPair};
+use rcgen::{CertificateParams, KeyPair};
 use rustls::ServerConfig;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -26,18 +20,15 @@ use trireme_pki::{CertifiedKey, reload, tls, write_private};
 use trireme_process::clock::now_us;
 
 use crate::ca_rotation::CaFollower;
-use crate::known_masters;
 use crate::process_metrics::{CLIENT_RENEWAL_ERRORS, SERVER_RENEWAL_ERRORS};
+use crate::{join, known_masters};
 
-const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 /// The files of the certificate of the node's port, without their endings.
 const SERVING: &str = "kubelet-serving";
 /// Later than `trireme certs issue` renews the certificates that it manages.
 const RENEW_AT_PERCENT: i64 = 70;
 /// Between two looks at a certificate's age: the shortest lives ten minutes.
 const CHECK_PERIOD: Duration = Duration::from_secs(30);
-/// The first wait for a request's signature. It doubles up to [`CHECK_PERIOD`], since a person may have to approve.
-const POLL_MIN: Duration = Duration::from_millis(100);
 /// How long a node with a token and a certificate waits at its start to learn whether that is revoked: masters may be down.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(2);
 
@@ -45,7 +36,7 @@ const REFUSAL_LIMIT: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "certificates")]
 pub struct Flags {
-    /// A token of `trireme cluster add-node`; used only while the node has no valid certificate, or a revoked one.
+    /// A token of `trireme cluster add-node`; used only while the node has no valid certificate, a revoked one, or one of another cluster.
     #[arg(long, env = "TRIREME_NODE_TOKEN", hide_env_values = true)]
     token: Option<NodeToken>,
     /// How long the certificates last that the node asks for: 7d, or seconds.
@@ -56,10 +47,9 @@ pub struct Flags {
     rotate_server_certificates: bool,
 }
 
-/// The API refuses a request for less than ten minutes.
 fn ttl_s(text: &str) -> Result<i32, String> {
     let seconds = api_duration::flag::seconds(text)?;
-    if seconds >= 600 { Ok(seconds) } else { Err("at least 10m is expected".to_owned()) }
+    if seconds >= join::TTL_MIN_S { Ok(seconds) } else { Err("at least 10m is expected".to_owned()) }
 }
 
 /// The certificates of one node.
@@ -73,7 +63,7 @@ pub struct NodeCertificates {
 }
 
 impl NodeCertificates {
-    /// Joins the cluster with the token, unless the node has a certificate that is neither expired nor revoked.
+    /// Joins the cluster with the token, unless the node has a certificate of that cluster which is neither expired nor revoked.
     pub async fn open(node: String, api: Vec<String>, ca: &Path, tls_dir: PathBuf, flags: Flags) -> Result<Self> {
         let stem = tls_dir.join(&node);
         CertifiedKey::recover(&stem)?;
@@ -93,22 +83,33 @@ impl NodeCertificates {
             }
             tracing::warn!("the expired certificate was not renewed, so the token is used: {error:#}");
         }
-        let token = is_past(&stem, 100).then(|| flags.token.clone().with_context(missing)).transpose()?;
-        if let Some(token) = &token {
-            std::fs::create_dir_all(&tls_dir).with_context(|| format!("making {}", tls_dir.display()))?;
-            write_private(ca, token.authority(&api).await?.as_bytes())?;
-        }
-        let ca_pem = std::fs::read_to_string(ca).with_context(|| format!("reading {}", ca.display()))?;
+        let ca_pem = match std::fs::read_to_string(ca) {
+            Err(_) if flags.token.is_some() || is_past(&stem, 100) => String::new(),
+            text => text.with_context(|| format!("reading {}", ca.display()))?,
+        };
+        let new_ca = match &flags.token {
+            token if is_past(&stem, 100) || ca_pem.is_empty() => {
+                Some(token.as_ref().with_context(missing)?.authority(&api).await?)
+            }
+            Some(token) => join::other_ca(token, &api, &ca_pem).await,
+            None => None,
+        };
+        let ca_pem = new_ca.clone().unwrap_or(ca_pem);
         let this = Self { node, api, ca: ca.to_owned(), ca_pem, tls_dir, flags };
-        let is_refused = token.is_none() && this.flags.token.is_some() && this.is_refused().await?;
-        // Its CA may have been retired while the node was off.
-        let is_refused = is_refused && renew_expired(&this.api, ca, &stem).await.is_err();
-        if let Some(token) = token.or_else(|| this.flags.token.clone().filter(|_| is_refused)) {
-            let client =
-                Client::new(api_kube::Options::with_token(this.api.clone(), this.ca_pem.clone(), token.bearer()))?;
-            let joined = this.request(&client, &stem, &[]).await;
-            joined.context("joining with the token, which may have expired")?;
+        // A refused certificate is renewed if its CA was retired while the node was off.
+        if let Some(token) = &this.flags.token
+            && (new_ca.is_some() || (this.is_refused().await? && renew_expired(&this.api, ca, &stem).await.is_err()))
+        {
+            let pair =
+                join::with_token(&this.node, &this.api, &this.ca_pem, token, this.flags.certificate_ttl_s).await?;
+            std::fs::create_dir_all(&this.tls_dir).with_context(|| format!("making {}", this.tls_dir.display()))?;
+            pair.replace(&stem)?;
+            // Last, so that the node joins again after a crash.
+            if let Some(new_ca) = new_ca {
+                write_private(ca, new_ca.as_bytes())?;
+            }
         }
+        link_short_names(&stem);
         Ok(this)
     }
 
@@ -120,7 +121,7 @@ impl NodeCertificates {
 
     /// The files of the node's certificate, and of that of its port.
     pub fn files(&self) -> [PathBuf; 2] {
-        [&self.node, SERVING].map(|stem| self.tls_dir.join(format!("{stem}.crt")))
+        [&self.node, SERVING].map(|stem| certificate_file(&self.tls_dir.join(stem)))
     }
 
     pub fn client(&self) -> Result<Client> {
@@ -158,7 +159,7 @@ impl NodeCertificates {
             client: client.clone(),
             node: self.node.clone(),
             ca: self.ca.clone(),
-            certificate: own.with_extension("crt"),
+            certificate: certificate_file(&own),
             reload: Box::new(move || reload_port().and_then(|()| reload_client())),
             signer: watch::Sender::new(None),
         };
@@ -183,14 +184,16 @@ impl NodeCertificates {
         errors.add([], 0);
         let read = |path: &Path| entries(&std::fs::read_to_string(path).unwrap_or_default());
         loop {
-            let issuer = read(&stem.with_extension("crt")).into_iter().next().map(|leaf| leaf.issuer);
+            let issuer = read(&certificate_file(&stem)).into_iter().next().map(|leaf| leaf.issuer);
             let is_of_earlier_ca = signer.borrow_and_update().as_ref().is_some_and(|it| Some(it) != issuer.as_ref());
             let is_of_retired_ca = is_of_earlier_ca && read(&self.ca).into_iter().all(|ca| Some(ca.subject) != issuer);
             let renewal = async {
                 if names.is_empty() && (is_of_retired_ca || is_past(&stem, 100)) {
                     return renew_expired(&self.api, &self.ca, &stem).await;
                 }
-                self.request(&client, &stem, &names).await
+                join::request_certificate(&client, &self.node, &names, self.flags.certificate_ttl_s)
+                    .await?
+                    .replace(&stem)
             };
             if (is_of_earlier_ca || is_past(&stem, RENEW_AT_PERCENT))
                 && let Err(error) = renewal.await
@@ -204,24 +207,23 @@ impl NodeCertificates {
             }
         }
     }
+}
 
-    /// Has a certificate signed and writes it: a server's for `names`, or without any the node's client certificate.
-    async fn request(&self, client: &Client, stem: &Path, names: &[String]) -> Result<()> {
-        let (key, mut params) = (KeyPair::generate()?, CertificateParams::new(names)?);
-        params.distinguished_name.push(DnType::CommonName, format!("system:node:{}", self.node));
-        params.distinguished_name.push(DnType::OrganizationName, "system:nodes");
-        let (signer, usage) = match names {
-            [] => ("kubernetes.io/kube-apiserver-client-kubelet", KeyUsage::ClientAuth),
-            _ => ("kubernetes.io/kubelet-serving", KeyUsage::ServerAuth),
-        };
-        let spec = typed!(CertificateSigningRequestSpec {
-            request: STANDARD.encode(params.serialize_request(&key)?.pem()?),
-            signer_name: signer,
-            usages: [KeyUsage::DigitalSignature, usage],
-            expiration_seconds: self.flags.certificate_ttl_s,
-        });
-        CertifiedKey { cert_pem: signed(client, spec).await?, key_pem: key.serialize_pem() }.replace(stem)
+/// Earlier releases look for the files of `a.b` under the name `a`. With these links they find them after a downgrade.
+fn link_short_names(stem: &Path) {
+    let links = ["crt", "key"].map(|ending| stem.with_extension(ending));
+    if links.iter().any(|link| link.exists()) {
+        return;
     }
+    for (file, link) in reload::key_files(stem).iter().zip(links) {
+        // The directory may be read-only.
+        let _ = std::os::unix::fs::symlink(file.file_name().unwrap_or_default(), link);
+    }
+}
+
+fn certificate_file(stem: &Path) -> PathBuf {
+    let [certificate, _] = reload::key_files(stem);
+    certificate
 }
 
 fn connect(api: &[String], ca_pem: String, pair: CertifiedKey, tls_dir: &Path) -> Result<Client> {
@@ -238,28 +240,6 @@ async fn renew_expired(api: &[String], ca: &Path, stem: &Path) -> Result<()> {
     let client = connect(api, ca_pem, expired.clone(), stem.parent().unwrap_or(stem))?;
     let answer = client.create(node_renewal::PATH, &request.into()).await.context("renewing the expired one")?;
     CertifiedKey { cert_pem: api_json::from_value(answer)?, ..expired }.write(stem)
-}
-
-/// Creates a request, and waits for its certificate.
-async fn signed(client: &Client, spec: CertificateSigningRequestSpec) -> Result<String> {
-    let request = typed!(CertificateSigningRequest {
-        api_version: "certificates.k8s.io/v1", kind: "CertificateSigningRequest", metadata: { generate_name: "csr-" }, spec,
-    });
-    let created = CertificateSigningRequest::from_json(client.create(REQUESTS, request.json()).await?);
-    let (name, mut pause) = (created.metadata().name(), POLL_MIN);
-    tracing::info!("waiting for the CertificateSigningRequest {name}: a leader with ca.key signs it");
-    loop {
-        sleep(pause).await;
-        let stored = client.get(&format!("{REQUESTS}/{name}")).await?;
-        let status = CertificateSigningRequest::of(&stored).status();
-        if let Some(certificate) = status.text(CertificateSigningRequestStatus::CERTIFICATE) {
-            return Ok(String::from_utf8(STANDARD.decode(certificate)?)?);
-        }
-        if let Some(end) = status.conditions().iter().find(|c| matches!(c.type_(), "Denied" | "Failed")) {
-            bail!("{name} is {}: {}", end.type_(), end.message());
-        }
-        pause = (pause * 2).min(CHECK_PERIOD);
-    }
 }
 
 /// Whether a certificate is missing, or has lived this part of its time.

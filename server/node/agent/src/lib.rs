@@ -2,6 +2,7 @@
 
 mod ca_rotation;
 mod certificates;
+pub mod join;
 pub mod known_masters;
 pub mod kubelet_config;
 pub mod network;
