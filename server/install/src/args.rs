@@ -16,7 +16,7 @@ pub struct Args {
     #[command(flatten)]
     _config: trireme_process::config_file::ConfigFile,
     /// Address of a master of the cluster to join. [default: make a new cluster]
-    #[arg(long, value_name = "HOST[:PORT]", value_parser = master_address, requires = "token")]
+    #[arg(long, value_name = "HOST[:PORT]", value_parser = master_address)]
     pub(crate) join: Vec<String>,
     /// A token of `trireme cluster add` makes this machine a master, one of `trireme cluster add-node` a node.
     #[arg(long, env = "TRIREME_TOKEN", hide_env_values = true, requires = "join")]
@@ -24,7 +24,7 @@ pub struct Args {
     /// The name of the master and of the node. [default: the host name]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// This machine's address. [default: the one towards --join, or the default gateway]
+    /// This machine's address, or its new one. [default: the one towards --join, or the default gateway]
     #[arg(long)]
     pub(crate) address: Option<IpAddr>,
     /// Run no pods on this master.
@@ -33,7 +33,7 @@ pub struct Args {
     /// Of a new cluster: an unused IPv4 address of this subnet, which the leader holds, and kubeconfigs lead to.
     #[arg(long, value_name = "ADDRESS", conflicts_with = "join")]
     pub(crate) virtual_address: Option<Ipv4Addr>,
-    /// Of a new cluster: further names and addresses by which clients reach the masters.
+    /// Further names and addresses by which clients reach the masters.
     #[arg(long = "san", value_name = "NAME", value_delimiter = ',', conflicts_with = "join")]
     pub(crate) names: Vec<String>,
     /// Of a new cluster: the range of pods' addresses, or one for each IP family. [default: 10.42.0.0/16]
@@ -51,6 +51,9 @@ pub struct Args {
     /// Any other setting of the node, as for `trireme agent`: max-pods=200.
     #[arg(long = "node-setting", value_name = "KEY=VALUE", value_parser = setting)]
     pub(crate) node_settings: Vec<(String, String)>,
+    /// On an installed machine: return this setting of the master or the node to its default.
+    #[arg(long, value_name = "KEY", value_delimiter = ',', conflicts_with = "replacing")]
+    pub(crate) unset: Vec<String>,
     /// A directory whose `bin` has containerd, runc and nft, for a machine without them. [default: the distribution's packages]
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) runtime_dir: Option<PathBuf>,
@@ -76,6 +79,8 @@ pub struct Args {
     /// Check the machine and print the steps, but change nothing.
     #[arg(long)]
     pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) confirmation: trireme_process::confirmation::Confirmation,
 }
 
 /// The form of a token says what it admits.

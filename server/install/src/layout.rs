@@ -85,6 +85,11 @@ impl Installation {
         }
     }
 
+    /// Whether a cluster knows this machine's name and role, so that a further run cannot choose them again.
+    pub(crate) fn is_established(&self) -> bool {
+        self.is_complete || self.kubelet_kubeconfig.is_some() || PathBuf::from(TLS).join("peer.crt").exists()
+    }
+
     pub(crate) fn describe(&self) -> String {
         let role = match (self.is_master, self.is_node) {
             (true, true) => "a master and a node",

@@ -9,8 +9,10 @@ mod layout;
 mod master;
 mod move_out;
 mod node;
+mod node_identity;
 mod preflight;
 mod private_master;
+mod reconfigure;
 mod runtime;
 mod settings;
 mod steps;
@@ -45,6 +47,7 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
         let mut installation =
             if args.replace_kubelet { Box::pin(kubelet::check(&args)).await? } else { preflight::check(&args).await? };
         let (steps, is_first) = (Steps::new(args.dry_run), !installation.is_complete);
+        let change = Box::pin(reconfigure::begin(&steps, &args, &mut installation)).await?;
         say!("{}", installation.describe());
         // First, so that `uninstall` finds an installation that has failed.
         steps.save(&installation)?;
@@ -54,12 +57,16 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
             runtime::install(&steps, &args, &mut installation)?;
         }
         if installation.is_master {
-            master::install(&steps, &args, &mut installation, is_upgrade).await?;
+            let must_restart = is_upgrade || change.restarts(units::MASTER);
+            change.revert_on_error(master::install(&steps, &args, &mut installation, must_restart).await)?;
         }
         if installation.is_node {
             Box::pin(kubelet::retire(&steps, &installation)).await?;
-            node::install(&steps, &args, &installation, is_upgrade).await?;
+            let is_reissued = node_identity::reissue_if_revoked(&steps, &installation).await?;
+            let must_restart = is_upgrade || is_reissued || change.restarts(units::NODE);
+            change.revert_on_error(node::install(&steps, &args, &installation, must_restart).await)?;
         }
+        change.finish(&args, &installation).await?;
         upgrade::set_up(&steps, &installation).await?;
         if args.dry_run {
             say!("Nothing was changed (--dry-run).");

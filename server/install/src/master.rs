@@ -25,7 +25,7 @@ use crate::layout::{
     API_PORT, BACKUPS, Installation, MANIFESTS, PEER_PORT, ROOT_KUBECONFIG, SERVER_SETTINGS, TLS, USER,
 };
 use crate::steps::{Steps, output, own_program, wait_until};
-use crate::{inheritance, settings, units};
+use crate::{inheritance, node_identity, settings, units};
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
 /// The ConfigMap with the settings that all masters share.
@@ -88,6 +88,7 @@ pub async fn install(steps: &Steps, args: &Args, installation: &mut Installation
     if steps.is_dry_run {
         return Ok(());
     }
+    reissue_administrator_if_revoked(steps, installation).await?;
     let client = Client::new(access(vec![installation.api().to_string()])?)?;
     // No pod is admitted before its namespace has this account.
     let serves = async || Ok(client.get("/api/v1/namespaces/default/serviceaccounts/default").await.map(drop)?);
@@ -96,6 +97,22 @@ pub async fn install(steps: &Steps, args: &Args, installation: &mut Installation
         publish(&client, args, installation).await?;
     }
     Ok(())
+}
+
+/// Root holds the CA's key, so a revocation of the administrator need not lock it out.
+async fn reissue_administrator_if_revoked(steps: &Steps, installation: &Installation) -> Result<()> {
+    if installation.is_complete
+        && is_refused(access(vec![installation.api().to_string()])?).await?
+        && steps.begin("replace the administrator's certificate, which the cluster refuses")
+    {
+        authority()?.issue(&administrator())?.write(&tls("admin"))?;
+    }
+    Ok(())
+}
+
+/// Whether the masters treat this client's certificate as absent.
+pub async fn is_refused(access: api_kube::Options) -> Result<bool> {
+    Ok(Client::new(access)?.get("/api").await.is_err_and(|error| matches!(error.code(), 401 | 403)))
 }
 
 /// Takes a backup, before another build opens the data. Returns its file.
@@ -116,26 +133,14 @@ async fn join(steps: &Steps, args: &Args, installation: &mut Installation) -> Re
     }
     let data_dir = installation.data_dir();
     if raft_node::Identity::read(&data_dir)?.is_none() {
-        let options = JoinOptions {
-            masters: installation.join.clone(),
-            token: if let Some(JoinToken::Master(token)) = &args.token { Some(token.clone()) } else { None },
-            name: installation.name.clone(),
-            peer_address: SocketAddr::new(installation.address, PEER_PORT).to_string(),
-            api_address: installation.api().to_string(),
-            etcd_url: installation.server_settings.get("etcd-listen").map(|url| url.concat()).unwrap_or_default(),
-            replica: installation.server_settings.get("replica").is_some_and(|value| value == &["true"]),
-            tls_dir: TLS.into(),
-        };
-        let joined = tokio::time::timeout(args.timeout, trireme_join::run(&options)).await;
-        let joined = joined.context("the cluster has not taken this master in (--timeout)")??;
-        let birth = rand::random::<u64>().max(1);
-        raft_node::Identity { cluster: joined.cluster_id, member: joined.id, birth }.write(&data_dir)?;
+        become_member(args, installation).await?.write(&data_dir)?;
     }
     if !tls("ca.key").exists() {
         bail!("this token is for a read replica, which `trireme install` does not make");
     }
     authority()?.read_or_issue(&tls("admin"), &administrator())?;
     let client = Client::new(access(installation.join.clone())?)?;
+    node_identity::claim_for_master(&client, installation).await?;
     inheritance::receive(steps, &client, installation).await?;
     match client.get(&format!("{CONFIG_MAPS}/{SHARED}")).await {
         Ok(found) => {
@@ -148,6 +153,39 @@ async fn join(steps: &Steps, args: &Args, installation: &mut Installation) -> Re
         Err(error) => return Err(error).context("reading the cluster's settings"),
     }
     steps.save(installation)
+}
+
+/// Has the cluster add this master. Returns the identity for its empty data directory.
+pub async fn become_member(args: &Args, installation: &Installation) -> Result<raft_node::Identity> {
+    let options = JoinOptions {
+        masters: installation.join.clone(),
+        token: if let Some(JoinToken::Master(token)) = &args.token { Some(token.clone()) } else { None },
+        name: installation.name.clone(),
+        peer_address: SocketAddr::new(installation.address, PEER_PORT).to_string(),
+        api_address: installation.api().to_string(),
+        etcd_url: installation.server_settings.get("etcd-listen").map(|url| url.concat()).unwrap_or_default(),
+        replica: installation.server_settings.get("replica").is_some_and(|value| value == &["true"]),
+        tls_dir: TLS.into(),
+    };
+    let joined = tokio::time::timeout(args.timeout, trireme_join::run(&options)).await;
+    let joined = joined.context("the cluster has not taken this master in (--timeout)")??;
+    Ok(raft_node::Identity { cluster: joined.cluster_id, member: joined.id, birth: rand::random::<u64>().max(1) })
+}
+
+/// Adds names to those that masters put into their certificates when they join.
+pub async fn publish_names(client: &Client, names: &[String]) -> Result<()> {
+    let path = format!("{CONFIG_MAPS}/{SHARED}");
+    let mut found = match client.get(&path).await {
+        // The cluster was made by hand.
+        Err(error) if error.code() == 404 => return Ok(()),
+        found => ConfigMap::from_json(found?),
+    };
+    let mut shared: crate::layout::SharedSettings = api_json::from_str(found.data().get("settings").unwrap_or("{}"))?;
+    if trireme_pki::renewal::add_names(&mut shared.names, names) {
+        found.data_mut().insert("settings", api_json::to_string(&shared)?);
+        client.update(&path, found.json()).await?;
+    }
+    Ok(())
 }
 
 pub fn authority() -> Result<CertificateAuthority> {
@@ -214,7 +252,8 @@ pub fn registries(args: &Args) -> Result<Option<Vec<u8>>> {
     let default = Some(Path::new(K3S_REGISTRIES)).filter(|path| path.exists());
     let Some(path) = args.registries.as_deref().or(default) else { return Ok(None) };
     let text = fs::read(path).with_context(|| format!("reading {}", path.display()))?;
-    Registries::parse(&text).with_context(|| path.display().to_string())?;
+    let place = || format!("{}{}", path.display(), trireme_process::config_file::whitespace_hint(&text));
+    Registries::parse(&text).with_context(place)?;
     Ok(Some(text))
 }
 

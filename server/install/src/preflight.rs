@@ -10,9 +10,9 @@ use clap::{Args as _, FromArgMatches};
 use trireme_process::config_errors::ConfigErrors;
 
 use crate::args::{Args, JoinToken};
-use crate::layout::{API_PORT, Installation, NODE_SETTINGS, PEER_PORT, SERVER_SETTINGS, Settings, SharedSettings, TLS};
+use crate::layout::{API_PORT, Installation, NODE_SETTINGS, PEER_PORT, SERVER_SETTINGS, Settings, SharedSettings};
 use crate::steps::{output, own_program};
-use crate::{master, runtime, settings};
+use crate::{master, node_identity, runtime, settings};
 
 /// The beginning of 2026. Certificates that are issued by an earlier clock have expired when it is set.
 const CLOCK_MIN_S: i64 = 1_767_225_600;
@@ -33,9 +33,7 @@ pub async fn check(args: &Args) -> Result<Installation> {
     if !Path::new("/run/systemd/system").exists() {
         errors.push("systemd does not run here: start `trireme server` and `trireme agent` in another way");
     }
-    // With its certificate, a master's name and address are known to a cluster.
-    let is_known = |it: &Installation| it.kubelet_kubeconfig.is_some() || Path::new(TLS).join("peer.crt").exists();
-    if let Some(earlier) = earlier.clone().filter(|it| it.is_complete || is_known(it)) {
+    if let Some(earlier) = earlier.clone().filter(Installation::is_established) {
         check_agreement(args, &earlier, &mut errors);
         return errors.into_result().map(|()| earlier);
     }
@@ -44,9 +42,7 @@ pub async fn check(args: &Args) -> Result<Installation> {
     };
     check_choices(args, &installation, &mut errors).await;
     if earlier.as_ref().is_some_and(|it| it.is_master != installation.is_master) && Path::new(NODE_SETTINGS).exists() {
-        errors.push(
-            "this machine has begun to join as a node: give --join and --token again, or run `trireme uninstall`",
-        );
+        errors.push("this machine has begun to join as a node: give --join and a token for nodes again");
     }
     let is_own = |directory: &PathBuf| {
         earlier.as_ref().is_some_and(|it| it.directories().contains(directory) && !it.kept.contains(directory))
@@ -58,6 +54,10 @@ pub async fn check(args: &Args) -> Result<Installation> {
 }
 
 fn choose(args: &Args) -> Result<Installation> {
+    ensure!(
+        args.join.is_empty() || args.token.is_some(),
+        "--join needs --token: `trireme cluster add` and `add-node` make one"
+    );
     let address = args.address.or_else(|| server_kubelet::default_address(&args.join));
     let address = match (address, &local_addresses()[..]) {
         (Some(address), _) | (None, &[address]) => address,
@@ -109,30 +109,30 @@ fn local_addresses() -> Vec<IpAddr> {
     all.filter(|address| !address.is_loopback()).collect()
 }
 
-/// A flag that is left out agrees with everything.
+/// Refuses the flags that cannot change on an installed machine. A flag that is left out agrees with everything.
 fn check_agreement(args: &Args, earlier: &Installation, errors: &mut ConfigErrors) {
-    let differs = |pairs: &[_], settings: &Settings| !pairs.is_empty() && grouped(pairs) != *settings;
-    // A replaced kubelet has added its own settings.
-    let differs_from_node = match earlier.kubelet_kubeconfig {
-        Some(_) => grouped(&args.node_settings).iter().any(|(key, it)| earlier.node_settings.get(key) != Some(it)),
-        None => differs(&args.node_settings, &earlier.node_settings),
-    };
+    let given = shared(args);
+    let differs = |given: &[String], known: &[String]| !given.is_empty() && given != known;
     let conflicts = [
         ("--name", args.name.as_ref().is_some_and(|name| *name != earlier.name)),
-        ("--address", args.address.is_some_and(|address| address != earlier.address)),
         ("--no-node", args.no_node && earlier.is_node),
-        ("--join", !args.join.is_empty() && earlier.join.is_empty()),
-        ("--token", args.token.as_ref().is_some_and(|it| matches!(it, JoinToken::Master(_)) != earlier.is_master)),
-        ("a flag of a new cluster", shared(args) != SharedSettings::default() && shared(args) != earlier.shared),
-        ("--server-setting", differs(&args.server_settings, &earlier.server_settings)),
-        ("--node-setting", differs_from_node),
+        (
+            "the role of --token",
+            args.token.as_ref().is_some_and(|it| matches!(it, JoinToken::Master(_)) != earlier.is_master),
+        ),
+        (
+            "--virtual-address",
+            given.virtual_address.is_some() && given.virtual_address != earlier.shared.virtual_address,
+        ),
+        ("--cluster-cidr", differs(&given.cluster_cidr, &earlier.shared.cluster_cidr)),
+        (
+            "--service-cluster-ip-range",
+            differs(&given.service_cluster_ip_range, &earlier.shared.service_cluster_ip_range),
+        ),
         ("--replace-kubelet", args.replace_kubelet && earlier.kubelet_kubeconfig.is_none()),
     ];
     for (flag, _) in conflicts.into_iter().filter(|(_, is_conflict)| *is_conflict) {
-        errors.push(format!(
-            "{flag} differs from this machine's installation: edit {SERVER_SETTINGS} or {NODE_SETTINGS} and restart the unit, \
-             or run `trireme uninstall` first"
-        ));
+        errors.push(format!("{flag} differs from this machine's installation, and this command cannot change it"));
     }
 }
 
@@ -161,7 +161,7 @@ async fn check_choices(args: &Args, installation: &Installation, errors: &mut Co
     }
     match &args.token {
         Some(JoinToken::Master(token)) => _ = errors.collect(token.authority(&args.join).await),
-        Some(JoinToken::Node(token)) => _ = errors.collect(token.authority(&args.join).await),
+        Some(JoinToken::Node(token)) => _ = errors.collect(node_identity::check_token(args, name, token).await),
         None => {
             errors.collect(master::registries(args));
             let ranges = [

@@ -1,4 +1,4 @@
-//! The configuration files of master and node. They are written once, and belong to the administrator afterwards.
+//! The configuration files of master and node. The administrator may edit them, so later runs change single keys only.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -74,13 +74,13 @@ fn merged(own: Vec<(&str, Vec<String>)>, chosen: &Settings) -> Settings {
 /// YAML. Every value is a JSON string, so no text becomes a key or a comment.
 pub fn file(command: &str, settings: &Settings) -> String {
     let mut text = format!("# Every key is a flag of `trireme {command}`. Restart the unit after a change.\n");
-    for (key, values) in settings {
-        let value = if let [one] = &values[..] {
-            Value::from(one.as_str())
-        } else {
-            values.iter().map(String::as_str).collect()
-        };
-        text.push_str(&format!("{key}: {value}\n"));
-    }
+    text.extend(settings.iter().map(|(key, values)| line(key, values)));
     text
+}
+
+/// One setting of such a file.
+pub fn line(key: &str, values: &[String]) -> String {
+    let value =
+        if let [one] = values { Value::from(one.as_str()) } else { values.iter().map(String::as_str).collect() };
+    format!("{key}: {value}\n")
 }

@@ -9,9 +9,12 @@ use anyhow::{Context, Result, ensure};
 use api_json::json;
 use futures::future::LocalBoxFuture;
 use trireme_pki::kubeconfig;
+use trireme_process::confirmation::Confirmation;
 use trireme_process::say;
 
-use crate::layout::{BACKUPS, BINARY, ETC, Installation, KUBECTL_PLUGIN, LIB, NODE_SETTINGS, ROOT_KUBECONFIG, USER};
+use crate::layout::{
+    BACKUPS, BINARY, ETC, Installation, KUBECTL_PLUGIN, LIB, NODE_SETTINGS, ROOT_KUBECONFIG, TLS, UPGRADE_KEY, USER,
+};
 use crate::steps::{Steps, output, own_program};
 use crate::{master, runtime, units};
 
@@ -27,6 +30,8 @@ pub struct Args {
     /// Print the steps, but change nothing.
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 /// Runs the command.
@@ -35,13 +40,17 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         ensure!(rustix::process::geteuid().is_root(), "run this as root");
         let mut installation =
             Installation::read()?.context("`trireme install` has installed nothing on this machine")?;
+        if !args.dry_run && !args.keep_data {
+            args.confirmation.ask(&describe_loss(&installation))?;
+        }
         let steps = Steps::new(args.dry_run);
         let tolerate = |outcome: Result<()>| match outcome {
             Err(error) if args.force => {
                 say!("{error:#}");
                 Ok(())
             }
-            other => other.context("stopped; --force goes on in spite of this"),
+            other => other
+                .context("stopped before any data was deleted (--force would go on, even if this is its last copy)"),
         };
         // First, for the cluster may refuse: without this master's data it could lose its quorum.
         if installation.is_master && installation.is_complete && !installation.has_left && !args.keep_data {
@@ -76,11 +85,34 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         steps.run(&["systemctl", "daemon-reload"])?;
         if installation.kubelet_kubeconfig.is_some() && !args.keep_data {
             say!("The node stays in its cluster. To give it back to the kubelet: systemctl enable --now kubelet");
-        } else if !installation.is_master && !args.keep_data {
-            say!("On a master: trireme cluster remove-node {}", installation.name);
+        } else if !installation.is_master && installation.is_complete && !args.keep_data {
+            let Installation { name, address, .. } = &installation;
+            say!(
+                "If `kubectl get node {name} -o wide` shows {address}, run on a master: trireme cluster remove-node {name}"
+            );
         }
         Ok(())
     })
+}
+
+/// What is about to be deleted and cannot be made again.
+fn describe_loss(installation: &Installation) -> String {
+    let volumes = fs::read_dir(installation.root_dir().join("local-volumes")).into_iter().flatten().flatten();
+    let others = [
+        (installation.data_dir(), "the cluster's objects, unless another master has them"),
+        (BACKUPS.into(), "backups"),
+        (TLS.into(), "the CA, and the key that decrypts Secrets, also in backups elsewhere"),
+        (UPGRADE_KEY.into(), "the key for `trireme upgrade`, which other masters do not have"),
+        (ETC.into(), "settings and manifests"),
+    ];
+    let deleted = paths(installation, false);
+    let mut text = format!("This stops the pods of {}, and deletes for good:\n", installation.name);
+    for (path, what) in volumes.map(|volume| (volume.path(), "a volume's data")).chain(others) {
+        if path.exists() && deleted.iter().any(|directory| path.starts_with(directory)) {
+            text.push_str(&format!("  {}: {what}\n", path.display()));
+        }
+    }
+    text + "--keep-data keeps all of these."
 }
 
 /// Removes all pods of the node's runtime, and what the agent has made of the machine's network.

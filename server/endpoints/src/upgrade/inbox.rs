@@ -19,7 +19,7 @@ use trireme_pki::write_private;
 
 use super::{
     BINARY, BINARY_BYTES_MAX, CHUNK_BYTES, CONFIRMATION, INBOX, KEYS_PATH, MachineState, MachineStatus, ORDER, PATH,
-    SignedOrder, TRUSTED_KEYS, digest,
+    Phase, SignedOrder, TRUSTED_KEYS, digest,
 };
 
 /// Adds a master's routes.
@@ -56,10 +56,26 @@ fn trusted_keys() -> String {
     fs::read_to_string(TRUSTED_KEYS).unwrap_or_default()
 }
 
+/// Root's record, in which an order has failed if its unit has ended without a result, as in a power failure.
+fn current_state() -> Result<MachineState> {
+    // systemd has such a link for each unit that runs. That of this process's own unit shows that it keeps them.
+    let runs = |unit: &str| Path::new(&format!("/run/systemd/units/invocation:trireme-{unit}.service")).is_symlink();
+    let is_idle = || !runs("upgrade") && (runs("server") || runs("node"));
+    let was_idle = is_idle();
+    let mut state = MachineState::read()?;
+    if let Some((_, phase @ (Phase::Installing | Phase::AwaitingConfirmation))) = &mut state.latest
+        && was_idle
+        && is_idle()
+    {
+        *phase = Phase::Failed("its upgrade was interrupted, perhaps by a reboot".to_owned());
+    }
+    Ok(state)
+}
+
 /// `None` for an unknown path, and on a machine that `trireme install` has not made.
 fn answer(method: &Method, path: &str, body: &[u8]) -> Result<Option<Value>> {
     let (Some(part), Ok(inbox)) = (path.strip_prefix(PATH), fs::metadata(INBOX)) else { return Ok(None) };
-    let state = MachineState::read()?;
+    let state = current_state()?;
     if (method, part) == (&Method::GET, "") {
         let (architecture, running) = (std::env::consts::ARCH.to_owned(), running()?);
         return Ok(Some(api_json::to_value(&MachineStatus {

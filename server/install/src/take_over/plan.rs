@@ -84,7 +84,7 @@ pub async fn check(args: &Args) -> Result<Plan> {
         errors.push("systemd does not run here");
     }
     if Path::new(ETC).exists() {
-        errors.push(format!("{ETC} exists: run `trireme uninstall`, or move it away"));
+        errors.push(format!("{ETC} exists, and may hold the keys of a cluster: if none uses it, move it away"));
     }
     let mut inheritance =
         flags::translate([&api_server, &controllers[0], &controllers[1]], &args.ignore_flags, &mut errors);

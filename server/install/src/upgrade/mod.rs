@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use futures::future::LocalBoxFuture;
 
-pub(crate) use self::setup::set_up;
+pub(crate) use self::setup::{distrust_keys, set_up};
 use crate::layout::{Installation, UPGRADE_KEY};
 
 /// `trireme upgrade`

@@ -28,6 +28,9 @@ const POLL: Duration = Duration::from_millis(200);
 /// For a machine's status. Its first one takes the time to read the binary.
 const STATUS_LIMIT: Duration = Duration::from_secs(20);
 
+/// Between two lines about a machine that takes long: a usual restart prints none.
+const PROGRESS_PERIOD: Duration = Duration::from_secs(30);
+
 struct Binary {
     content: Vec<u8>,
     digest: String,
@@ -71,6 +74,8 @@ struct Machine<'a> {
     /// The node on a master's machine.
     node: Option<Inbox>,
     binary: &'a Binary,
+    /// Whether an interrupted command has left an order open on it, which ends in a rollback unless it is confirmed.
+    has_open_order: bool,
 }
 
 struct Rollout {
@@ -92,7 +97,12 @@ pub async fn run(args: &Args, installation: &Installation) -> Result<()> {
         format!("the upgrade key {} (the first master has it; --key names a copy)", args.key.display())
     })?;
     let client = Client::new(master::access(vec![installation.api().to_string()])?)?;
-    client.set_fallbacks(api_json::from_value(client.get("/trireme/masters").await?)?);
+    // An interrupted command may have left this master restarting.
+    let find_masters = async || {
+        client.set_fallbacks(api_json::from_value(client.get("/trireme/masters").await?)?);
+        Ok(())
+    };
+    wait_until(args.timeout.min(STATUS_LIMIT), find_masters).await?;
     let rollout = Rollout { client, key, binaries, timeout: args.timeout };
 
     let (machines, left_out) = rollout.plan().await.context("nothing was changed")?;
@@ -180,10 +190,12 @@ impl Rollout {
                 Err(error) => left_out.push(format!("{name}: {error:#}")),
             }
         }
+        // First, so that no other master is down while one rolls back.
+        machines.sort_by_key(|machine| !machine.has_open_order);
         Ok((machines, left_out))
     }
 
-    /// `None` for a machine that runs its binary already.
+    /// `None` for a machine that runs its binary, and will keep it.
     async fn check(&self, name: &str, inbox: Inbox, node: Option<Inbox>) -> Result<Option<Machine<'_>>> {
         let status = inbox.status().await.map_err(|error| match error.downcast_ref().map(api_kube::Error::code) {
             Some(404) => anyhow!("it takes no upgrades: run `trireme install` of the new binary on it"),
@@ -191,8 +203,9 @@ impl Rollout {
         })?;
         let binary = self.binaries.iter().find(|binary| binary.architecture == status.architecture);
         let binary = binary.with_context(|| format!("none of the files is for {}", status.architecture))?;
-        let machine = Machine { name: name.to_owned(), inbox, node, binary };
-        if machine.runs_its_binary(&status).await.is_ok() {
+        let has_open_order = matches!(status.state.latest, Some((_, Phase::Installing | Phase::AwaitingConfirmation)));
+        let machine = Machine { name: name.to_owned(), inbox, node, binary, has_open_order };
+        if !has_open_order && machine.runs_its_binary(&status).await.is_ok() {
             return Ok(None);
         }
         let is_trusted = is_signed(&status.trusted_keys, "", &self.key.sign("")?);
@@ -209,13 +222,14 @@ impl Rollout {
             wait_until(self.timeout, send).await.context("sending the binary")?;
         }
         let mut level = 0;
+        let mut challenge = String::new();
         let all_serve = async || {
             let reports = self.members().await?.into_iter().filter_map(|member| member.report);
             level = reports.map(|report| report.cluster_level).max().unwrap_or_default();
+            challenge = inbox.status().await?.state.challenge;
             Ok(())
         };
         wait_until(self.timeout, all_serve).await?;
-        let challenge = inbox.status().await?.state.challenge;
         let (digest, timeout_s) = (binary.digest.clone(), self.timeout.as_secs().max(1));
         let order = api_json::to_string(&Order {
             machine: name.clone(),
@@ -225,18 +239,32 @@ impl Rollout {
             timeout_s,
         })?;
         let signed = api_json::to_value(&SignedOrder { signature: self.key.sign(&order)?, order })?;
-        match inbox.client.create(&format!("{}/order", inbox.path), &signed).await {
-            Err(error) if (400..500).contains(&error.code()) => Err(error.into()),
-            // The restart may have broken the connection: the machine's state says whether the order has arrived.
-            _ => self.follow(machine, &challenge).await,
+        let mut refusal = None;
+        let send = async || {
+            match inbox.client.create(&format!("{}/order", inbox.path), &signed).await {
+                Err(error) if (400..500).contains(&error.code()) => refusal = Some(error),
+                other => _ = other?,
+            }
+            Ok(())
+        };
+        // The restart may have broken the connection: the machine's state says whether the order has arrived.
+        let _ = wait_until(self.timeout, send).await;
+        match refusal {
+            Some(error) => Err(error.into()),
+            None => self.follow(machine, &challenge).await,
         }
     }
 
     /// Waits for the end of an order, and confirms it when the machine and all masters serve.
     async fn follow(&self, machine: &Machine<'_>, challenge: &str) -> Result<()> {
         let (begun, mut limit, inbox) = (Instant::now(), self.timeout, &machine.inbox);
-        let (mut last, mut objection) = (anyhow!("no answer"), None);
+        let (mut last, mut objection) = (anyhow!("no answer"), None::<anyhow::Error>);
+        let mut reported = begun;
         while begun.elapsed() < limit {
+            if reported.elapsed() > PROGRESS_PERIOD {
+                say!("    waiting for {}: {:#}", machine.name, objection.as_ref().unwrap_or(&last));
+                reported = Instant::now();
+            }
             match inbox.status().await {
                 Ok(status) => match status.state.phase_of(challenge) {
                     Some(Phase::Done) => return Ok(()),
@@ -250,7 +278,18 @@ impl Rollout {
                             objection = self.confirm(machine, &status, challenge).await.err();
                         }
                     }
-                    None => last = anyhow!("it has not taken the order"),
+                    None => {
+                        last = anyhow!("it has not taken the order");
+                        // The machine takes it when the open order has ended.
+                        if machine.has_open_order {
+                            limit = self.timeout.saturating_mul(TIMEOUTS_PER_MACHINE);
+                        }
+                        if let Some((open, Phase::AwaitingConfirmation)) = &status.state.latest
+                            && let Err(error) = self.confirm(machine, &status, open).await
+                        {
+                            last = error.context("an earlier upgrade is still open");
+                        }
+                    }
                 },
                 Err(error) => (last, limit) = (error, self.timeout.saturating_mul(TIMEOUTS_PER_MACHINE)),
             }

@@ -17,9 +17,18 @@ use crate::{master, units};
 /// The bits of a file's mode that give anybody but its owner a right.
 const OF_GROUP_AND_OTHERS: u32 = 0o077;
 
+/// The keys of the cluster that a node is leaving, until it has those of the new one.
+const OUTDATED_KEYS: &str = "/etc/trireme/upgrade.pub.outdated";
+
+/// Makes [`set_up`] choose the trusted keys again. A machine without any stays excluded from upgrades.
+pub fn distrust_keys(steps: &Steps) -> Result<()> {
+    if Path::new(TRUSTED_KEYS).exists() { steps.run(&["mv", TRUSTED_KEYS, OUTDATED_KEYS]) } else { Ok(()) }
+}
+
 pub async fn set_up(steps: &Steps, installation: &Installation) -> Result<()> {
-    // Only once: afterwards the file is the administrator's, and nothing from the cluster changes it.
-    if !installation.is_complete
+    let has_moved = Path::new(OUTDATED_KEYS).exists();
+    // Once for each cluster: afterwards the file is the administrator's, and nothing from the cluster changes it.
+    if (has_moved || !installation.is_complete)
         && !Path::new(TRUSTED_KEYS).exists()
         && steps.begin("choose the keys that admit upgrades")
     {
@@ -29,6 +38,9 @@ pub async fn set_up(steps: &Steps, installation: &Installation) -> Result<()> {
             }
             keys => _ = steps.write(Path::new(TRUSTED_KEYS), keys.as_bytes(), 0o644)?,
         }
+    }
+    if has_moved {
+        steps.run(&["mv", OUTDATED_KEYS, &format!("{TRUSTED_KEYS}.replaced")])?;
     }
     // As after a restore from a copy.
     if std::fs::metadata(UPGRADE_KEY).is_ok_and(|key| key.uid() != 0 || key.mode() & OF_GROUP_AND_OTHERS != 0) {
@@ -51,9 +63,12 @@ pub async fn set_up(steps: &Steps, installation: &Installation) -> Result<()> {
     units::start(steps, units::UPGRADE_TRIGGER, "", false)
 }
 
-/// A new cluster gets a new key. A machine that joins trusts the keys of the master by which it joins.
+/// A new cluster gets a new key, unless the machine has one. A machine that joins trusts the keys of the master by which it joins.
 async fn trusted_keys(steps: &Steps, installation: &Installation) -> Result<String> {
     if installation.join.is_empty() {
+        if Path::new(UPGRADE_KEY).exists() {
+            return Ok(UpgradeKey::from_pem(&std::fs::read_to_string(UPGRADE_KEY)?).context(UPGRADE_KEY)?.public_pem());
+        }
         let key = UpgradeKey::generate()?;
         steps.write(Path::new(UPGRADE_KEY), key.private_pem().as_bytes(), 0o600)?;
         return Ok(key.public_pem());
