@@ -22,6 +22,7 @@ use layout::DEFAULT_DIR;
 pub use layout::{Layout, StoreOnly};
 use process::Process;
 use trireme_pki::RenewalPolicy;
+use trireme_process::confirmation::Confirmation;
 use trireme_process::say;
 
 /// How long a process may take to stop after SIGTERM before it is killed. Longer than a handover of leadership takes.
@@ -65,7 +66,7 @@ pub enum Command {
     /// Stop all processes; the data stay.
     Down,
     /// Stop all processes and forget the data.
-    Reset,
+    Reset(Confirmation),
     /// Start one process: m1, m2 …, front or nodes.
     Start {
         /// Its name.
@@ -98,6 +99,9 @@ pub enum Command {
     Recover {
         /// The survivor's name.
         name: String,
+        /// Whether to ask.
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Show processes, roles, and revisions.
     Status,
@@ -135,10 +139,20 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             Command::Add { replica } => members::add(&mut Layout::open(&args.dir)?, replica).await,
             Command::Remove { name } => members::remove(&mut Layout::open(&args.dir)?, &name).await,
             Command::Replace { name } => members::replace(&mut Layout::open(&args.dir)?, &name).await,
-            Command::Recover { name } => members::recover(&mut Layout::open(&args.dir)?, &name).await,
+            Command::Recover { name, confirmation } => {
+                confirmation.ask(&format!("This deletes the data of all masters but {name}."))?;
+                members::recover(&mut Layout::open(&args.dir)?, &name).await
+            }
             Command::Down => down(&args.dir).await,
-            Command::Reset => {
-                if args.dir.exists() {
+            Command::Reset(confirmation) => {
+                // An empty directory goes without a question.
+                if args.dir.exists() && std::fs::remove_dir(&args.dir).is_err() {
+                    let shown = args.dir.display();
+                    let is_cluster = Layout::open(&args.dir).is_ok()
+                        || ["pki/ca.key", "admin.key"].iter().all(|file| args.dir.join(file).exists());
+                    anyhow::ensure!(is_cluster, "{shown} holds no local cluster, so it was not deleted");
+                    confirmation
+                        .ask(&format!("This deletes {shown}, with the cluster's objects, keys and volumes."))?;
                     down(&args.dir).await?;
                     std::fs::remove_dir_all(&args.dir).with_context(|| format!("removing {}", args.dir.display()))?;
                 }
