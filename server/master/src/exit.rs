@@ -48,7 +48,7 @@ impl std::fmt::Display for Removed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "this master (member {}) was removed from the cluster. Its data in {} are of no use any more; to take it back, empty that folder and start it with --join and a token of `trireme cluster add`",
+            "this master (member {}) was removed from the cluster. To take it back, run `trireme cluster add --name NAME` on a master, and here the command that it prints. Without `trireme install`, first move {} away",
             self.id,
             self.data_dir.display()
         )

@@ -21,7 +21,8 @@ pub struct Args {
     /// and its certificates name the address. Needs CAP_NET_ADMIN and CAP_NET_RAW.
     #[arg(long, value_name = "ADDRESS")]
     virtual_address: Option<Ipv4Addr>,
-    /// A directory of manifests. Their objects are applied and kept so, and deleted when they are no longer in a file.
+    /// A directory of manifests. Their objects are applied and kept so, and deleted when they are no longer in a file,
+    /// except for namespaces, claims and others that hold data.
     #[arg(long, value_name = "DIRECTORY")]
     manifests: Option<PathBuf>,
 }

@@ -16,7 +16,7 @@ use clap::error::ContextKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Command};
 use trireme_agent::kubelet_config;
-use trireme_process::config_file::{FLAG, VARIABLE};
+use trireme_process::config_file::{FLAG, VARIABLE, whitespace_hint};
 use trireme_process::say;
 
 /// The commands that read a file.
@@ -48,11 +48,11 @@ pub fn merge(root: &Command, line: Vec<OsString>) -> Result<Vec<OsString>> {
     if line.iter().any(|word| word == "--help" || word == "-h") {
         return Ok(line);
     }
-    let File { values: file, places, mut errors, .. } = File::read(command, &line)?;
+    let File { values: file, places, mut errors, whitespace, .. } = File::read(command, &line)?;
     let place = |key: &str| places.get(key).map_or(key, String::as_str).to_owned();
     for key in file.keys() {
         if !settings(root, command).any(|arg| arg.get_long() == Some(key)) {
-            let suggestion = suggestion(key, settings(root, command));
+            let suggestion = suggestion(key, root, command);
             errors.push(format!("{}: there is no such setting{suggestion}", place(key)));
         }
     }
@@ -71,7 +71,11 @@ pub fn merge(root: &Command, line: Vec<OsString>) -> Result<Vec<OsString>> {
         }
     }
     merged.extend_from_slice(&line[at + 1..]);
-    if errors.is_empty() { Ok(merged) } else { bail!("the configuration is not usable:\n  {}", errors.join("\n  ")) }
+    if errors.is_empty() {
+        Ok(merged)
+    } else {
+        bail!("the configuration is not usable{whitespace}:\n  {}", errors.join("\n  "))
+    }
 }
 
 /// Position and name of the command, when it is one that reads a file: the first word that is neither a flag nor the
@@ -112,6 +116,8 @@ struct File {
     places: BTreeMap<String, String>,
     errors: Vec<String>,
     warnings: Vec<String>,
+    /// See [`whitespace_hint`].
+    whitespace: String,
 }
 
 impl File {
@@ -121,10 +127,12 @@ impl File {
         if let Some(path) = path_of(line) {
             let shown = path.display();
             let text = std::fs::read(&path).with_context(|| format!("reading the configuration {shown}"))?;
+            file.whitespace = whitespace_hint(&text);
             if kubelet_flag.is_some() && kubelet_config::is_one(&text) {
                 file.values.insert(kubelet_config::FLAG.to_owned(), vec![shown.to_string()]);
             } else {
-                file.values = parse(&text).with_context(|| format!("the configuration {shown} is not usable"))?;
+                file.values = parse(&text)
+                    .with_context(|| format!("the configuration {shown} is not usable{}", file.whitespace))?;
                 let place = |key: &String| (key.clone(), format!("{shown}: {}", yaml::with_line(&text, key)));
                 file.places = file.values.keys().map(place).collect();
             }
@@ -249,14 +257,23 @@ fn try_value(arg: &Arg, value: &str) -> Result<(), String> {
     })
 }
 
-fn suggestion<'a>(key: &str, mut settings: impl Iterator<Item = &'a Arg>) -> String {
+fn suggestion(key: &str, root: &Command, command: &Command) -> String {
+    if let Some(hint) = crate::k3s_hints::hint(key) {
+        return format!("; it is a key of k3s: {hint}");
+    }
+    for (name, flag) in [("server", "server-setting"), ("agent", "node-setting")] {
+        let mut flags = root.find_subcommand(name).into_iter().flat_map(Command::get_arguments);
+        if command.get_name() == "install" && flags.any(|arg| arg.get_long() == Some(key)) {
+            return format!("; write {flag}: [{key}=VALUE]");
+        }
+    }
     let plain = |text: &str| text.replace(['-', '_'], "").to_lowercase();
     let wanted = plain(key);
     let near = |long: &&str| {
         let long = plain(long);
         long == wanted || long.starts_with(&wanted) || wanted.starts_with(&long)
     };
-    let found = settings.find_map(|arg| arg.get_long().filter(near));
+    let found = settings(root, command).find_map(|arg| arg.get_long().filter(near));
     found.map_or_else(String::new, |long| format!("; is {long} meant?"))
 }
 
@@ -478,5 +495,17 @@ mod tests {
             assert!(parse(text).is_err(), "{text}");
         }
         assert!(parse("").unwrap().is_empty());
+    }
+
+    #[test]
+    fn errors_explain_keys_of_k3s_and_invisible_characters() {
+        for (text, expected) in [
+            ("tls-san: [a]", "it is a key of k3s: use `trireme install --san`"),
+            ("name:\u{a0}m1", "line 1 has a no-break space"),
+            ("member:\n\t- a", "line 2 is indented with a tab"),
+        ] {
+            let error = format!("{:#}", merge(&root(), line(written(text).path(), &[])).unwrap_err());
+            assert!(error.contains(expected), "{error}");
+        }
     }
 }
