@@ -36,6 +36,9 @@ const APART: [&str; 2] = ["docs/operate/backups.md", "docs/reference/etcd.md"];
 /// tests/machines/migration.py runs those of migrate.md.
 const WITH_SYSTEMD: &[&str] =
     &["README.md", "docs/operate/migrate.md", "docs/start/one-machine.md", "docs/start/three-machines.md"];
+/// Pages whose blocks marked `systemd` are run by tests/machines/lifecycle/test_repairs.py.
+const REPAIRS: [&str; 3] =
+    ["docs/operate/certificates.md", "docs/operate/membership.md", "docs/operate/reconfigure.md"];
 /// Folders of the clusters that the pages start.
 const CLUSTERS: [&str; 3] = [".trireme", "store", ".restored"];
 
@@ -218,7 +221,7 @@ fn every_command_block_is_run_by_a_test() {
                             "docker" => page == pages::CONTAINERS,
                             // tests/machines/test_node.py has these commands, with an image that is made there.
                             "containers" => page == "docs/start/local.md",
-                            "systemd" => WITH_SYSTEMD.contains(&page.as_str()),
+                            "systemd" => WITH_SYSTEMD.iter().chain(&REPAIRS).any(|known| page == *known),
                             need => known.contains(&need),
                         };
                         assert!(is_run, "{at}: no test runs what needs {need}");

@@ -1,0 +1,240 @@
+"""The repairs of docs/operate as printed, on an installed cluster with a database whose rows must survive them."""
+
+import json
+import os
+import re
+import shlex
+import shutil
+
+import images
+from cluster import LAN, TREE
+from installation import REGISTRIES, InstallationCase
+from packages import run
+
+MANIFESTS = "/etc/trireme/manifests"
+DATABASE = """---
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data},
+ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: db, annotations: {trireme.io/prune: 'false'}}, spec: {
+ volumes: [{name: data, persistentVolumeClaim: {claimName: data}}],
+ containers: [{name: db, image: 'a.example.test/redis:1', args: [--appendonly, 'yes', --appendfsync, always],
+               volumeMounts: [{name: data, mountPath: /data}]}]}}
+"""
+OTHERS = """---
+{apiVersion: v1, kind: Namespace, metadata: {name: kept}}
+---
+{apiVersion: v1, kind: Namespace, metadata: {name: pruned, annotations: {trireme.io/prune: 'true'}}}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: owner}}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: pruned}}
+"""
+ROWS = [str(number) for number in range(100)]
+# The status of a shell whose child got SIGKILL.
+KILLED = 137
+
+
+def printed(page: str, heading: str) -> str:
+    """The first block for an installed machine below a heading."""
+    section = (TREE / "docs/operate" / page).read_text().split(f"## {heading}\n")[1]
+    return section.split("```sh systemd\n")[1].split("```")[0].strip()
+
+
+class Repairs(InstallationCase):
+    def install_database(self, program: str = "trireme") -> None:
+        images.build("redis")
+        self.on("m1", "cat >/tmp/registries.yaml", REGISTRIES)
+        self.on("m1", f"{program} install {self.machines.install_flags} --registries=/tmp/registries.yaml")
+        self.on("m1", f"cat >{MANIFESTS}/db.yaml", DATABASE)
+        self.passes("m1", "kubectl exec db -- redis-cli ping")
+        self.on("m1", f"kubectl exec db -- redis-cli rpush rows {' '.join(ROWS)}")
+
+    def check_rows(self) -> None:
+        """Has the database read them from its volume."""
+        self.on("m1", "kill -9 $(pgrep redis-server) || true")
+        self.passes("m1", "kubectl exec db -- redis-cli ping | grep PONG")
+        self.assertEqual(self.on("m1", "kubectl exec db -- redis-cli lrange rows 0 -1").split(), ROWS)
+
+    def join_command(self, master: str, command: str) -> str:
+        return str(re.findall(r"trireme install .*", self.on(master, command))[0])
+
+    def kill_and_repeat(self, machine: str, command: str) -> None:
+        """Kills a command after its first line of output, the next run after its second, and so on, until one ends by itself."""
+        for lines in range(1, 30):
+            done = self.attempt(machine, f"""rm -f /tmp/steps; mkfifo /tmp/steps; {command} >/tmp/steps &
+                if [ $(head -n {lines} /tmp/steps | wc -l) = {lines} ]; then kill -9 $! || true; fi; wait $!""")
+            if done.returncode != KILLED:
+                break
+        self.assertEqual(done.returncode, 0, done.stderr)
+
+    def decline(self, machine: str, command: str, *losses: str) -> None:
+        said = self.attempt(machine, f"script --quiet --command {shlex.quote(command)} /dev/null", "n\n").stdout
+        for part in (*losses, "Continue? [y/N]", "nothing was changed"):
+            self.assertIn(part, said)
+
+    def test_a_master_and_a_node(self) -> None:
+        self.power_on("m1", "n1")
+        self.install_database()
+        container = self.on("m1", "pgrep redis-server")
+        self.manifests_spare_data()
+        self.settings_and_names_change()
+        self.destructive_commands_ask_and_can_be_repaired()
+        join = f"{self.join_command('m1', 'trireme cluster add-node')} {self.machines.install_flags}"
+        self.fails("n1", f"{join} --name=m1", "already has a node named m1, at 172.31.0.11")
+        self.on("n1", f"test ! -e /etc/trireme; {join}")
+        self.the_address_changes()
+        self.assertEqual(self.on("m1", "pgrep redis-server"), container)
+        self.check_rows()
+        self.the_node_joins_a_cluster_with_another_ca()
+
+    def manifests_spare_data(self) -> None:
+        self.on("m1", f"cd {MANIFESTS}; mkdir more; ln -s .. more/loop; cat >more/others.YAML", OTHERS)
+        self.passes("m1", "kubectl get configmap owner pruned")
+        uid = self.on("m1", "kubectl get configmap owner -o jsonpath={.metadata.uid}")
+        owners = {"metadata": {"ownerReferences": [{"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid}]}}
+        self.on("m1", f"kubectl patch pvc data -p '{json.dumps(owners)}'; mv {MANIFESTS}/* /tmp")
+        self.passes("m1", "test $(journalctl --unit=trireme-server | grep -c 'is in no manifest') = 6")
+        for kind in ("namespace", "configmap"):
+            self.passes("m1", f"kubectl get {kind} pruned 2>&1 | grep NotFound")
+        self.assertNotIn("deletionTimestamp", self.on("m1", "kubectl get namespace/kept configmap/owner pvc/data pod/db -o json"))
+
+    def settings_and_names_change(self) -> None:
+        files = "cd /etc/trireme; ls; cat server.yaml node.yaml installation.json tls/secrets.key tls/ca.crt"
+        before = self.on("m1", f"echo '# mine' >>/etc/trireme/server.yaml; {files}")
+        for flags, reason in (("--server-setting=backup-every=often", "often"), ("--server-setting=data-dir=/var/lib/x", "cannot change"),
+                              ("--san=https://a.test", "DNS name"), ("--address=172.31.0.12", "not this machine's"),
+                              ("--server-setting=audit-policy-file=/missing", "The earlier settings are in force again")):
+            self.fails("m1", f"trireme install {flags}", reason)
+        self.fails("m1", "trireme certs issue --authority=authority --admin=admin --master=m1=/etc/trireme/tls", "trireme install --san")
+        self.assertEqual(self.on("m1", files), before)
+        change, unset = printed("reconfigure.md", "Settings").splitlines()
+        self.kill_and_repeat("m1", change)
+        self.passes("m1", "kubectl get node m1 -o jsonpath={.status.capacity.pods} | grep -x 200")
+        self.assertIn('# mine\nbackup-every: "1h"', self.on("m1", files))
+        self.assertNotIn("backup-every", self.on("m1", f"{unset}; {files}"))
+        self.assertNotIn("restart", self.on("m1", printed("reconfigure.md", "A further name for the API")))
+        self.on("m1", "kubectl --tls-server-name=api.example.test get -n kube-system cm trireme-installation -o yaml | grep api.example")
+
+    def destructive_commands_ask_and_can_be_repaired(self) -> None:
+        self.decline("m1", "trireme uninstall", "local-volumes/pvc-", "/var/backups/trireme", "upgrade.key")
+        self.decline("m1", "trireme cluster remove-node m1", "m1 (172.31.0.11) is ready")
+        self.decline("m1", "trireme certs revoke --user=admin", "your own certificate")
+        self.on("m1", printed("certificates.md", "Client certificates"))
+        self.on("m1", "kubectl --kubeconfig=ada.kubeconfig get nodes; trireme certs revoke ada.kubeconfig")
+        self.passes("m1", "! kubectl --kubeconfig=ada.kubeconfig get nodes")
+        self.on("m1", "trireme certs revoke --user=admin --user=system:node:m1")
+        self.passes("m1", "! kubectl get nodes")
+        self.on("m1", "trireme install; kubectl get nodes")
+
+    def the_address_changes(self) -> None:
+        new = "172.31.0.51"
+        self.on("m1", f"ip -4 address flush eth0; ip address add {new}/24 dev eth0; ip route add default via {LAN}")
+        self.fails("m1", "trireme install", "give its new address with --address")
+        self.kill_and_repeat("m1", printed("reconfigure.md", "A new address").replace("192.0.2.51", new))
+        self.on("n1", printed("reconfigure.md", "A node that has lost its masters").replace("192.0.2.51", new))
+        for listing in ("trireme cluster status", "kubectl get node m1 -o wide", "kubectl get endpoints kubernetes"):
+            self.passes("m1", f"{listing} | grep -F {new}")
+        self.passes("m1", "kubectl --tls-server-name=api.example.test get --raw /api/v1/nodes/n1/proxy/healthz")
+
+    def the_node_joins_a_cluster_with_another_ca(self) -> None:
+        self.on("m1", "trireme uninstall; /media/trireme/trireme install --no-node")
+        self.kill_and_repeat("n1", self.join_command("m1", "trireme cluster add-node"))
+        self.on("m1", "kubectl get node n1 | grep -w Ready")
+        self.assertEqual(self.on("n1", "cat /etc/trireme/upgrade.pub"), self.on("m1", "cat /etc/trireme/upgrade.pub"))
+
+    def test_masters_are_replaced(self) -> None:
+        self.power_on("m1", "m2", "m3", "spare")
+        self.install_database()
+        joins = {name: f"{self.join_command('m1', 'trireme cluster add')} --no-node" for name in ("m2", "m3")}
+        for name, join in joins.items():
+            self.on(name, join)
+        self.wait_for_three_members("m2")
+        self.assertIn("Nothing to do", self.on("m2", joins["m2"]))
+        replace = printed("membership.md", "Remove or replace a master")
+
+        self.on("m1", "systemctl stop trireme-server; rm -r /var/lib/trireme")
+        self.kill_and_repeat("m1", self.join_command("m2", replace))
+        self.wait_for_three_members("m1")
+
+        self.on("m2", "trireme cluster remove m3")
+        self.passes("m3", "! systemctl is-active trireme-server")
+        self.on("m3", f"{self.join_command('m2', 'trireme cluster add --name m3')}; ls /var/lib/trireme/before-rejoin-*/log")
+        self.wait_for_three_members("m3")
+
+        for name in ("m1", "m3", "m2"):
+            self.on(name, "systemctl stop trireme-server")
+        self.on("m2", printed("membership.md", "Recover from a lost quorum"))
+        for name in ("m1", "m3"):
+            self.on(name, self.join_command("m2", f"trireme cluster add --name {name}"))
+        self.wait_for_three_members("m1")
+        self.check_rows()
+
+        volumes = self.on("m1", "tar -czC / var/lib/kubelet/local-volumes | base64")
+        self.machines.cut_power("m1")
+        self.on("spare", "base64 -d | tar -xzC /", volumes)
+        self.on("spare", f"{self.join_command('m2', replace)} {self.machines.install_flags}")
+        self.wait_for_three_members("spare")
+        self.assertIn("system:node:m1", self.on("spare", "trireme certs revocations"))
+        self.passes("spare", f"kubectl exec db -- redis-cli llen rows | grep -x {len(ROWS)}")
+
+    def wait_for_three_members(self, master: str) -> None:
+        roles = "trireme cluster status -o json | grep '\"role\"' | cut -d'\"' -f4 | sort | xargs"
+        self.passes(master, f"{roles} | grep -x 'leader voter voter'")
+
+    def test_a_master_cannot_take_the_name_of_a_node(self) -> None:
+        self.power_on("m1", "m2")
+        self.on("m1", "trireme install --no-node")
+        status = {"addresses": [{"type": "InternalIP", "address": "172.31.0.60"}]}
+        self.on("m1", "kubectl create -f -", json.dumps({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "m2"}, "status": status}))
+        self.fails("m2", f"{self.join_command('m1', 'trireme cluster add')} {self.machines.install_flags}", "already has a node named m2")
+        self.on("m2", f"{self.join_command('m1', 'trireme cluster add --name other')} --no-node")
+        self.passes("m1", "trireme cluster status >/tmp/members; grep ^other /tmp/members; ! grep ^m2 /tmp/members")
+
+    def test_rotations_and_a_reinstallation_are_killed_and_repeated(self) -> None:
+        self.power_on("m1")
+        self.on("m1", "hostname m1.example.test")
+        self.install_database()
+        old_ca = self.on("m1", "kubectl create secret generic kept --from-literal=a=b >/dev/null; cat /etc/trireme/tls/ca.crt")
+        self.kill_and_repeat("m1", "trireme certs rotate-ca")
+        self.decline("m1", "trireme certs retire-ca", "will stop working")
+        self.kill_and_repeat("m1", "trireme certs retire-ca")
+        self.assertNotIn(old_ca, self.on("m1", "cat /etc/trireme/tls/ca.crt"))
+        # Earlier releases read the shorter name.
+        self.on("m1", "cd /var/lib/kubelet/pki; openssl verify -CAfile ca.crt m1.example.test.crt m1.example.crt")
+        for step in ("add", "promote", "reencrypt", "retire"):
+            self.on("m1", f"trireme keys {step} /etc/trireme/tls/secrets.key; systemctl restart trireme-server")
+        self.kill_and_repeat("m1", "trireme uninstall --keep-data")
+        self.kill_and_repeat("m1", f"trireme install {self.machines.install_flags}")
+        self.assertEqual(self.on("m1", "kubectl get secret kept -o jsonpath={.data.a} | base64 -d"), "b")
+        self.check_rows()
+
+    def test_an_interrupted_upgrade_from_41ced11_is_completed(self) -> None:
+        given = [path for path in os.environ.get("TRIREME_RELEASES", "").split(":") if "41ced11" in path]
+        archive = TREE / "../shared/released/41ced11/trireme.zst"
+        if not given and not archive.exists():
+            self.skipTest("TRIREME_RELEASES does not have 41ced11")
+        self.power_on("m1")
+        old = self.machines.folder / "media/old"
+        if given:
+            shutil.copy(given[0], old)
+        else:
+            run("zstd", "--decompress", archive, "-o", old)
+        old.chmod(0o755)
+        # That release stores the certificate of this name under a shorter one.
+        self.on("m1", "hostname m1.example.test")
+        self.install_database("old")
+        state = "/var/lib/trireme-upgrade/state.json"
+        # The master's unit ends the command before it starts the new binary.
+        self.on("m1", """mkdir -p /run/systemd/system/trireme-server.service.d; cd /run/systemd/system/trireme-server.service.d
+            printf '[Service]\\nExecStartPre=-+systemctl kill command\\n' >test.conf; systemctl daemon-reload
+            systemd-run --unit=command /usr/local/bin/trireme upgrade /media/trireme/trireme""")
+        self.passes("m1", f"grep awaitingConfirmation {state}")
+        self.assertIn("awaitingConfirmation", self.on("m1", "kubectl get --raw /trireme/upgrade"))
+        self.assertIn("Every machine runs the new binary", self.on("m1", "trireme upgrade /media/trireme/trireme"))
+        self.passes("m1", "systemctl is-active trireme-upgrade | grep -x inactive")
+        self.on("m1", f"grep done {state}; cmp /usr/local/bin/trireme /media/trireme/trireme")
+        self.check_rows()
+        # What a power failure leaves.
+        self.on("m1", f"sed -i s/done/installing/ {state}")
+        self.assertIn("its upgrade was interrupted", self.on("m1", "kubectl get --raw /trireme/upgrade"))
