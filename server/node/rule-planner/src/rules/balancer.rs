@@ -7,7 +7,7 @@ use api_kinds::networking::cidr::{Family, IpNet};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ruleset::Entries;
-use super::table::{CLUSTER_SCOPE, LOCAL_SCOPE, client_key, keyword};
+use super::table::{CLUSTER_SCOPE, LOCAL_SCOPE, keyword};
 use crate::objects::Protocol;
 
 /// The bits of a mark below its scope.
@@ -145,26 +145,28 @@ fn assign_slots(old: &[u32], mut members: BTreeSet<u32>) -> Vec<u32> {
 
 /// Adds the chain that chooses an endpoint, which groups of equal size and affinity share. Returns the group's verdict.
 fn add_chooser(group: &Group, entries: &mut Entries) -> String {
-    let (client, count) = (client_key(group.family), group.endpoints.len());
+    let count = group.endpoints.len();
     if count == 0 {
         return if group.serving.is_empty() { "goto refuse" } else { "drop" }.to_owned();
     }
-    let draw = format!("numgen random mod {count} map @slots");
+    let draw = format!("meta priority set numgen random mod {count}");
+    // nft 1.0.6 cannot have packets write keys longer than 16 bytes. Clients with equal hashes merely share an endpoint.
+    let hash_client = format!("meta priority set jhash {} saddr mod {} seed 1", keyword(group.family), u32::MAX);
     let (name, mut rules) = match group.affinity_s {
-        None => (format!("one-of-{count}"), vec![format!("ct mark set ct mark . {draw}")]),
+        None => (format!("one-of-{count}"), vec![format!("{draw} ct mark set ct mark . meta priority map @slots")]),
         Some(seconds) => (
             format!("one-of-{count}-for-{seconds}s"),
             vec![
                 "meta mark set ct mark".to_owned(),
-                format!("ct mark set {client} . meta mark map @affinity"),
-                format!("meta mark . ct mark != @members delete @affinity {{ {client} . meta mark : ct mark }}"),
-                format!("meta mark . ct mark != @members ct mark set meta mark . {draw}"),
-                format!("update @affinity {{ {client} . meta mark timeout {seconds}s : ct mark }}"),
+                format!("{hash_client} ct mark set meta priority . meta mark map @affinity"),
+                "meta mark . ct mark != @members delete @affinity { meta priority . meta mark : ct mark }".to_owned(),
+                format!("meta mark . ct mark != @members {draw} ct mark set meta mark . meta priority map @slots"),
+                format!("{hash_client} update @affinity {{ meta priority . meta mark timeout {seconds}s : ct mark }}"),
                 "meta mark set 0".to_owned(),
             ],
         ),
     };
-    rules.push("goto translate".to_owned());
+    rules.extend(["meta priority set 0", "goto translate"].map(str::to_owned));
     entries.chain(group.family, &name, &rules);
     format!("goto {name}")
 }

@@ -18,16 +18,9 @@ pub(super) fn address_type(family: Family) -> &'static str {
     if family == Family::V4 { "ipv4_addr" } else { "ipv6_addr" }
 }
 
-/// What tells clients apart for session affinity. nft 1.0.6 cannot have packets write a map whose keys are longer than 16 bytes, so
-/// it is the last 96 bits of an IPv6 address. Clients that have these in common merely share an endpoint.
-pub(super) fn client_key(family: Family) -> &'static str {
-    if family == Family::V4 { "ip saddr" } else { "@nh,96,96" }
-}
-
 pub(super) fn creation_script(family: Family) -> String {
     include_str!("table.nft")
         .replace("$ip", keyword(family))
-        .replace("$client", client_key(family))
         .replace("$addr", address_type(family))
         .replace("$loopback", if family == Family::V4 { "127.0.0.0/8" } else { "::1/128" })
         .replace("$pod_link", POD_LINK_PREFIX)

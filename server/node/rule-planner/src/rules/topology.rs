@@ -24,7 +24,7 @@ pub(super) fn entries(inputs: &Inputs<'_>) -> Entries {
     if node.connects_pods {
         add_ranges(&mut entries, "pods", cluster.pod_subnets());
         add_ranges(&mut entries, "masqueraded", node.subnets.iter().copied());
-        entries.chain(Family::of(node.address), "tunnel", &["drop".to_owned()]);
+        entries.chain(Family::of(node.address), "from-stranger", &["drop".to_owned()]);
         for address in cluster.nodes().flat_map(|(_, node)| &node.addresses) {
             entries.member(Family::of(*address), "tunnel-ends", address);
         }

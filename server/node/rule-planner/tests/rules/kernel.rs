@@ -56,9 +56,10 @@ impl Kernel {
     /// Takes the first packet of a connection through the hooks of a node.
     pub fn route(&mut self, packet: Packet, is_local: fn(IpAddr) -> bool, random: u32) -> Fate {
         let table = self.0.get_mut(if packet.source.is_ipv4() { "ip" } else { "ip6" }).unwrap();
-        let mut walk = Walk { table, packet, is_local, random, ct_mark: 0, mark: 0, is_masqueraded: false };
+        let mut walk =
+            Walk { table, packet, is_local, random, ct_mark: 0, mark: 0, priority: "0".into(), is_masqueraded: false };
         let fate = walk.hooks().err();
-        assert_eq!(walk.mark, 0, "a packet keeps a mark");
+        assert_eq!((walk.mark, &*walk.priority), (0, "0"), "a packet keeps a mark or a priority");
         fate.unwrap_or(Fate::Delivered { to: walk.packet.destination, is_masqueraded: walk.is_masqueraded })
     }
 }
@@ -133,6 +134,7 @@ struct Walk<'a> {
     random: u32,
     ct_mark: u32,
     mark: u32,
+    priority: String,
     is_masqueraded: bool,
 }
 
@@ -173,6 +175,7 @@ impl Walk<'_> {
             "counter" => {}
             "ct" if words.skip("mark set") => self.ct_mark = self.expression(words)?.parse().unwrap(),
             "meta" if words.skip("mark set") => self.mark = self.expression(words)?.parse().unwrap(),
+            "meta" if words.skip("priority set") => self.priority = self.expression(words)?,
             _ => return self.test(&mut Words(whole)),
         }
         self.rule(words)
@@ -228,15 +231,14 @@ impl Walk<'_> {
     fn field(&self, words: &mut Words<'_>) -> String {
         let Packet { source, destination, protocol } = self.packet;
         let route_type = |address| if (self.is_local)(address) { "local" } else { "unicast" }.to_owned();
-        if words.skip("@nh,96,96") {
-            return source.to_string();
-        }
         match (words.word(), words.word()) {
             ("0", "") => "0".into(),
             ("ip" | "ip6", "saddr") => source.to_string(),
             ("ip" | "ip6", "daddr") => destination.ip().to_string(),
             ("th", "dport") => destination.port().to_string(),
             ("meta", "l4proto") => protocol.into(),
+            ("jhash", "ip" | "ip6") if words.skip("saddr mod 4294967295 seed 1") => source.to_string(),
+            ("meta", "priority") => self.priority.clone(),
             ("meta", "mark") => self.mark.to_string(),
             ("ct", "mark") if words.skip("and 0xff000000") => (self.ct_mark & 0xff00_0000).to_string(),
             ("ct", "mark") => self.ct_mark.to_string(),
