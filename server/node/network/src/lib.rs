@@ -30,6 +30,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 pub use cni::plugin::run_if_called as run_cni_plugin;
+pub use cni::test_pod::TestPod;
 use kernel::netlink::Netlink;
 use kernel::nft;
 pub use options::{Flags, Options};
@@ -49,13 +50,13 @@ impl Network {
     pub fn start(options: Options) -> BoxFuture<'static, Result<Self>> {
         Box::pin(async move {
             let hint =
-                "nftables cannot be used: install the package nftables (1.0.6 or newer), and run with CAP_NET_ADMIN";
+                "nftables cannot be used: install the package nftables (0.9.8 or newer), and run with CAP_NET_ADMIN";
             nft::check("add table ip trireme").await.context(hint)?;
             Netlink::open()?.uplink(options.address).await?;
             let known: Vec<IpAddr> = run_dir::load(run_dir::CLUSTER_DNS)?;
             if known.is_empty() || !options.flags.connects_pods() {
                 // At the first start since the boot the node is not ready before its network is.
-                cni::install::remove(&options.cni_dirs)?;
+                cni::install::disable(&options.cni_dirs)?;
             }
             let ((sender, cluster_dns), mut tasks) = (watch::channel(known), JoinSet::new());
             tasks.spawn(session::supervise(options, sender));

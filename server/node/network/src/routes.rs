@@ -12,7 +12,7 @@ use rtnetlink::{LinkVxlan, LinkWireguard};
 use server_rule_planner::{Node, VXLAN_PORT, gateway};
 
 use crate::encryption::{self, Encryption, Peers};
-use crate::kernel::docker;
+use crate::kernel::firewall;
 use crate::kernel::netlink::{Mac, Neighbour, Netlink, Route, Uplink, mac_of};
 use crate::options::{Flags, PodNetwork};
 use crate::state::State;
@@ -45,6 +45,8 @@ pub struct Routes {
     tunnel: u32,
     tunnel_mtu: u32,
     installed: BTreeMap<IpNet, Hop>,
+    /// Whether the last attempt to add the exceptions to other firewalls failed.
+    lacks_exceptions: bool,
     /// `None` without WireGuard, and from a refresh until the next update.
     pub encryption: Option<Encryption>,
 }
@@ -54,8 +56,17 @@ impl Routes {
         let mode = flags.pod_network;
         let tunnel = ensure_tunnel(&netlink, state.node.address, mode).await?;
         let tunnel_mtu = tunnel_mtu(&uplink, mode).min(pod_mtu(flags, &uplink));
-        let routes =
-            Self { state, netlink, uplink, mode, tunnel, tunnel_mtu, installed: BTreeMap::new(), encryption: None };
+        let routes = Self {
+            state,
+            netlink,
+            uplink,
+            mode,
+            tunnel,
+            tunnel_mtu,
+            installed: BTreeMap::new(),
+            lacks_exceptions: false,
+            encryption: None,
+        };
         routes.set_up_tunnel().await?;
         Ok(routes)
     }
@@ -101,15 +112,18 @@ impl Routes {
         Ok(())
     }
 
-    /// Restores what the kernel does not announce with the routes: Docker's exceptions, and by the next `update` WireGuard's peers.
+    /// Restores what the kernel does not announce with the routes: the firewalls' exceptions, and by the next `update` WireGuard's peers.
     pub async fn refresh(&mut self) {
         self.encryption = None;
-        if self.state.take_foreign_changes() || docker::has_legacy_tables() {
+        if self.state.take_foreign_changes() || self.lacks_exceptions || firewall::has_legacy_tables() {
+            let mut outcome = firewall::set_firewalld_zone(TUNNEL, true).await;
             for family in self.state.node.families() {
-                if let Err(error) = docker::set_rules(family, TUNNEL, true).await {
-                    tracing::warn!("Docker's firewall may drop the packets of pods: {error:#}");
-                }
+                outcome = firewall::set_rules(family, TUNNEL, true).await.and(outcome);
             }
+            if let Err(error) = &outcome {
+                tracing::warn!("the machine's firewall may drop the packets of pods: {error:#}");
+            }
+            self.lacks_exceptions = outcome.is_err();
         }
     }
 
@@ -250,7 +264,10 @@ pub async fn remove_all(netlink: &Netlink) -> Result<()> {
         netlink.delete_cluster_route(route.to).await?;
     }
     for family in [Family::V4, Family::V6] {
-        docker::set_rules(family, TUNNEL, false).await?;
+        firewall::set_rules(family, TUNNEL, false).await?;
+    }
+    if let Err(error) = firewall::set_firewalld_zone(TUNNEL, false).await {
+        tracing::warn!("firewalld keeps the pods' links in their zone: {error:#}");
     }
     netlink.delete_link(TUNNEL).await
 }

@@ -170,7 +170,14 @@ impl<'a> Session<'a> {
             run_dir::save(run_dir::CLUSTER_DNS, &addresses)?;
             self.cluster_dns.send_replace(addresses);
         }
-        if self.pod_network.is_some() && !std::mem::replace(&mut self.is_installed, true) {
+        if std::mem::replace(&mut self.is_installed, true) {
+            return Ok(());
+        }
+        // The first rules have loaded the kernel's module.
+        if let Err(error) = sysctl::size_conntrack() {
+            tracing::debug!("{error:#}");
+        }
+        if self.pod_network.is_some() {
             cni::install::install(&self.options.cni_dirs)?;
             tracing::info!(subnets = ?self.state.node.subnets, "the pod network is ready");
         }

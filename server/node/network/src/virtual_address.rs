@@ -6,7 +6,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use futures::future::BoxFuture;
 use nix::ifaddrs::getifaddrs;
 use tokio::sync::watch;
@@ -18,6 +18,10 @@ use crate::kernel::netlink::Netlink;
 const PERIOD: Duration = Duration::from_secs(1);
 /// Two extensions may be missed.
 const LIFETIME_S: u32 = 3;
+/// RFC 5227's number of probes.
+const PROBES: usize = 3;
+/// After each probe. Together they are longer than [`PERIOD`], so another cluster's announcement is heard too.
+const PROBE_WAIT: Duration = Duration::from_millis(500);
 
 /// Whether a quorum confirms this master's leadership within the given time.
 pub type QuorumCheck = Box<dyn Fn(Duration) -> BoxFuture<'static, bool> + Send + Sync>;
@@ -32,6 +36,31 @@ pub fn link_of(address: Ipv4Addr) -> Result<String> {
         is_beside(it.address?.as_sockaddr_in()?.ip(), it.netmask?.as_sockaddr_in()?.ip()).then_some(it.interface_name)
     });
     found.with_context(|| format!("the virtual address {address} must be an unused one in a subnet of this machine"))
+}
+
+/// Checks that a new cluster can take the address.
+///
+/// # Errors
+/// When it is in no subnet of this machine, or a machine uses it.
+pub async fn check_unused(address: Ipv4Addr) -> Result<()> {
+    let arp = ArpSocket::open(&link_of(address)?)?;
+    let subnets =
+        getifaddrs()?.filter_map(|it| Some((it.address?.as_sockaddr_in()?.ip(), it.netmask?.as_sockaddr_in()?.ip())));
+    // A master holds the address without a subnet.
+    for (own, mask) in subnets.filter(|(_, mask)| *mask != Ipv4Addr::BROADCAST) {
+        ensure!(
+            ![own, own & mask, own | !mask].contains(&address),
+            "the virtual address {address} is this machine's own, or the first or last of its subnet: choose an unused one"
+        );
+    }
+    for _ in 0..PROBES {
+        arp.probe(address).with_context(|| format!("asking whether {address} is in use"))?;
+        if let Ok(mac) = tokio::time::timeout(PROBE_WAIT, arp.user_of(address)).await {
+            let mac = mac?.map(|byte| format!("{byte:02x}")).join(":");
+            bail!("the virtual address {address} is in use, by the machine {mac}: choose an unused one");
+        }
+    }
+    Ok(())
 }
 
 /// Holds the address while `leads` is true. A failure is logged and tried again: the link may come later.

@@ -5,20 +5,29 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use api_json::json;
+use api_json::{Value, json};
+use api_kinds::path::items;
 
 use super::call::VERSION;
 use crate::run_dir::{unless_missing, write_atomically};
 
 const CONFIGURATION: &str = "10-trireme.conflist";
+/// The configuration while the network is not ready, under a name that runtimes ignore.
+const DISABLED: &str = "10-trireme.disabled";
 const PLUGIN: &str = "trireme";
 
+/// Plugins that others have chained to ours in its configuration stay.
 pub fn install((configurations, plugins): &(PathBuf, PathBuf)) -> Result<()> {
     link_plugins(plugins).with_context(|| format!("installing the CNI plugin in {}", plugins.display()))?;
     let plugin = json!({"type": PLUGIN, "capabilities": {"portMappings": true}});
-    let list = json!({"cniVersion": VERSION, "name": "trireme", "plugins": [plugin]});
+    let read = |name| api_json::from_slice::<Value>(&fs::read(configurations.join(name)).ok()?).ok();
+    let earlier = read(CONFIGURATION).or_else(|| read(DISABLED)).unwrap_or_default();
+    let chained = items(&earlier, "plugins").iter().filter(|other| other["type"] != PLUGIN).cloned();
+    let chain: Vec<Value> = [plugin].into_iter().chain(chained).collect();
+    let list = json!({"cniVersion": VERSION, "name": "trireme", "plugins": chain});
     fs::create_dir_all(configurations).with_context(|| format!("making {}", configurations.display()))?;
-    write_atomically(&configurations.join(CONFIGURATION), list.to_string().as_bytes())
+    write_atomically(&configurations.join(CONFIGURATION), list.to_string().as_bytes())?;
+    Ok(unless_missing(fs::remove_file(configurations.join(DISABLED)))?)
 }
 
 fn link_plugins(folder: &Path) -> std::io::Result<()> {
@@ -30,10 +39,18 @@ fn link_plugins(folder: &Path) -> std::io::Result<()> {
     if loopback.symlink_metadata().is_ok() { Ok(()) } else { symlink(PLUGIN, loopback) }
 }
 
-pub fn remove((configurations, plugins): &(PathBuf, PathBuf)) -> Result<()> {
+pub fn remove(directories: &(PathBuf, PathBuf)) -> Result<()> {
+    disable(directories)?;
+    Ok(unless_missing(fs::remove_file(directories.0.join(DISABLED)))?)
+}
+
+/// Hides the plugin from the runtime, until the next [`install`].
+pub fn disable((configurations, plugins): &(PathBuf, PathBuf)) -> Result<()> {
+    unless_missing(fs::rename(configurations.join(CONFIGURATION), configurations.join(DISABLED)))
+        .with_context(|| format!("renaming {CONFIGURATION} in {}", configurations.display()))?;
     let loopback =
         Some(plugins.join("loopback")).filter(|file| file.read_link().is_ok_and(|to| to == Path::new(PLUGIN)));
-    for file in [configurations.join(CONFIGURATION), plugins.join(PLUGIN)].into_iter().chain(loopback) {
+    for file in [plugins.join(PLUGIN)].into_iter().chain(loopback) {
         unless_missing(fs::remove_file(&file)).with_context(|| format!("removing {}", file.display()))?;
     }
     Ok(())

@@ -5,6 +5,7 @@ pub mod install;
 pub mod plugin;
 mod sandboxes;
 pub mod server;
+pub mod test_pod;
 mod veth;
 
 pub use sandboxes::{Sandboxes, remove_links};

@@ -44,7 +44,7 @@ fn run(command: String) -> Result<Value> {
     ask_agent(&Call { command, container_id, netns: netns.into(), ifname, args, config })
 }
 
-fn ask_agent(call: &Call) -> Result<Value> {
+pub(super) fn ask_agent(call: &Call) -> Result<Value> {
     let deadline = Instant::now() + PATIENCE;
     let mut agent = loop {
         match UnixStream::connect(run_dir::path(run_dir::SOCKET)) {

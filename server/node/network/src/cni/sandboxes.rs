@@ -127,7 +127,7 @@ fn publish(state: &State, records: &Records) -> Result<()> {
 }
 
 /// As long as the kernel allows: 15 characters.
-fn link_name(container_id: &str) -> String {
+pub(super) fn link_name(container_id: &str) -> String {
     format!("{POD_LINK_PREFIX}{:012x}", xxh3_64(container_id.as_bytes()) >> 16)
 }
 

@@ -12,7 +12,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 
 use super::call::{Answer, Call, VERSION};
-use super::sandboxes::Sandboxes;
+use super::sandboxes::{Sandboxes, link_name};
 use crate::listen::PAUSE;
 use crate::run_dir;
 
@@ -53,5 +53,7 @@ fn result(call: &Call, addresses: &[IpAddr]) -> Value {
     let ips: Vec<_> =
         addresses.iter().map(|ip| json!({"address": IpNet::from(*ip).to_string(), "interface": 0})).collect();
     let interface = json!({"name": call.ifname, "sandbox": call.netns.display().to_string()});
-    json!({"cniVersion": VERSION, "interfaces": [interface], "ips": ips})
+    // Chained plugins, such as `bandwidth`, look for the node's end.
+    let outer = json!({"name": link_name(&call.container_id)});
+    json!({"cniVersion": VERSION, "interfaces": [interface, outer], "ips": ips})
 }

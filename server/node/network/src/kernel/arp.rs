@@ -49,13 +49,37 @@ impl ArpSocket {
     /// The next request on the link. Safe to cancel.
     pub async fn request(&self) -> io::Result<Request> {
         loop {
-            let mut frame = [0; FRAME_BYTES];
-            let read = |socket: &OwnedFd| Ok(recv(socket.as_raw_fd(), &mut frame, MsgFlags::empty())?);
-            let length = self.socket.async_io(Interest::READABLE, read).await?;
-            if let Some(request) = parse(&frame[..length]) {
+            if let (REQUEST, request) = self.receive().await? {
                 return Ok(request);
             }
         }
+    }
+
+    /// Waits until another machine asks or answers from an address. Returns that machine's MAC address.
+    pub async fn user_of(&self, address: Ipv4Addr) -> io::Result<Mac> {
+        loop {
+            let (mac, ip) = self.receive().await?.1.sender;
+            if ip == address && mac != self.mac {
+                return Ok(mac);
+            }
+        }
+    }
+
+    /// The operation and the addresses of the next packet.
+    async fn receive(&self) -> io::Result<([u8; 2], Request)> {
+        loop {
+            let mut frame = [0; FRAME_BYTES];
+            let read = |socket: &OwnedFd| Ok(recv(socket.as_raw_fd(), &mut frame, MsgFlags::empty())?);
+            let length = self.socket.async_io(Interest::READABLE, read).await?;
+            if let Some(packet) = parse(&frame[..length]) {
+                return Ok(packet);
+            }
+        }
+    }
+
+    /// An ARP probe (RFC 5227): asks who has an address, and changes no neighbour's cache.
+    pub fn probe(&self, address: Ipv4Addr) -> io::Result<()> {
+        self.send(REQUEST, Ipv4Addr::UNSPECIFIED, (BROADCAST, address))
     }
 
     pub fn reply(&self, request: &Request) -> io::Result<()> {
@@ -73,10 +97,11 @@ impl ArpSocket {
     }
 }
 
-fn parse(frame: &[u8]) -> Option<Request> {
+fn parse(frame: &[u8]) -> Option<([u8; 2], Request)> {
     let after_macs = frame.get(2 * size_of::<Mac>()..)?;
-    let (mac, rest) = after_macs.strip_prefix(&PREAMBLE)?.strip_prefix(&REQUEST)?.split_first_chunk()?;
+    let (operation, rest) = after_macs.strip_prefix(&PREAMBLE)?.split_first_chunk()?;
+    let (mac, rest) = rest.split_first_chunk()?;
     let (ip, rest) = rest.split_first_chunk::<4>()?;
     let target = rest.get(size_of::<Mac>()..)?.first_chunk::<4>()?;
-    Some(Request { target: (*target).into(), sender: (*mac, (*ip).into()) })
+    Some((*operation, Request { target: (*target).into(), sender: (*mac, (*ip).into()) }))
 }

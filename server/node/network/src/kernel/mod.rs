@@ -2,7 +2,7 @@
 
 pub mod arp;
 pub mod conntrack;
-pub mod docker;
+pub mod firewall;
 mod framing;
 pub mod netlink;
 pub mod nft;

@@ -25,6 +25,11 @@ pub async fn list_chain(family: &str, table: &str, chain: &str) -> Result<String
     run(&["--handle", "list", "chain", family, table, chain], "").await
 }
 
+/// The rules of a table, without the elements of its sets.
+pub async fn list_table(family: &str, table: &str) -> Result<String> {
+    run(&["--terse", "list", "table", family, table], "").await
+}
+
 async fn run(arguments: &[&str], input: &str) -> Result<String> {
     let mut command = Command::new("nft");
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);

@@ -13,6 +13,31 @@ const CONNTRACK: [(&str, &str); 2] = [
     // An hour, as kube-proxy sets it. After the kernel's minute, the answer to a client that has closed its half is lost.
     ("netfilter/nf_conntrack_tcp_timeout_close_wait", "3600"),
 ];
+/// kube-proxy's size of the connection table: so many entries for each CPU, within bounds.
+const CONNECTIONS_PER_CPU: usize = 32_768;
+const CONNECTIONS_MIN: usize = 131_072;
+const CONNECTIONS_MAX: usize = 1_048_576;
+
+/// Sizes connection tracking as kube-proxy does, but keeps a larger table and a timeout that somebody has chosen. The sizes are
+/// read-only outside the machine's first network namespace.
+pub fn size_conntrack() -> Result<()> {
+    let established = "netfilter/nf_conntrack_tcp_timeout_established";
+    // The kernel's five days become one.
+    if is(established, "432000") {
+        write(established, "86400")?;
+    }
+    let cpus = fs::read_to_string("/proc/stat")?.lines().skip(1).take_while(|line| line.starts_with("cpu")).count();
+    let connections = (cpus * CONNECTIONS_PER_CPU).clamp(CONNECTIONS_MIN, CONNECTIONS_MAX);
+    for (name, least) in
+        [("netfilter/nf_conntrack_max", connections), ("netfilter/nf_conntrack_buckets", connections / 4)]
+    {
+        let present: usize = fs::read_to_string(format!("/proc/sys/net/{name}"))?.trim().parse()?;
+        if (1..least).contains(&present) {
+            write(name, &least.to_string())?;
+        }
+    }
+    Ok(())
+}
 
 pub fn enable_forwarding(families: &BTreeSet<Family>, uplink: &str) -> Result<()> {
     write("ipv4/ip_forward", "1")?;

@@ -10,7 +10,7 @@ use server_rule_planner::UdpFrontend;
 use super::netlink::{Neighbour, Netlink, Route, mac_of};
 use super::nft_monitor::{Monitor, generation};
 use super::route_monitor::RouteMonitor;
-use super::{conntrack, docker, nft, sysctl};
+use super::{conntrack, firewall, nft, sysctl};
 
 /// Whether the test goes on: in its namespace, which has the link `eth0` at 192.0.2.1/24.
 fn is_on_machine() -> bool {
@@ -218,12 +218,12 @@ async fn dockers_chain_gets_each_rule_once_and_loses_only_those() {
     shell("nft add rule ip filter FORWARD jump DOCKER-USER");
     let chain = async || nft::list_chain("ip", "filter", "FORWARD").await.unwrap();
     let before = chain().await;
-    docker::set_rules(Family::V4, "trireme0", true).await.unwrap();
+    firewall::set_rules(Family::V4, "trireme0", true).await.unwrap();
     let with_rules = chain().await;
     assert!(with_rules.contains("iifname \"trireme0\"") && with_rules.contains("oifname \"trp*\""), "{with_rules}");
-    docker::set_rules(Family::V4, "trireme0", true).await.unwrap();
+    firewall::set_rules(Family::V4, "trireme0", true).await.unwrap();
     assert_eq!(chain().await, with_rules);
-    docker::set_rules(Family::V4, "trireme0", false).await.unwrap();
+    firewall::set_rules(Family::V4, "trireme0", false).await.unwrap();
     assert_eq!(chain().await, before);
 }
 
