@@ -8,13 +8,14 @@ import re
 import shlex
 import shutil
 import subprocess
+import sys
 import termios
 import time
 import unittest
 from pathlib import Path
 
 import images
-from cluster import BINARY, LAN, NODES, wait_for
+from cluster import BINARY, LAN, NODES, REGISTRY_PORT, wait_for
 from node_api import CTR, IDLE, Nodes, container, holds, pod
 from registry import LOGIN
 
@@ -527,6 +528,30 @@ class Images(Case):
         config.write_text(json.dumps({"auths": self.AUTHS}))
         self.addCleanup(config.unlink)
         self.assertEqual(self.outcome("of-node", "node"), "Completed")
+
+    def test_each_login_goes_to_its_own_host(self) -> None:
+        mirror, private = f"{LAN}:5001", f"{LAN}:{REGISTRY_PORT}"
+        nodes.define("mirror", "lan", sys.executable, Path(__file__).with_name("token_mirror.py"), *mirror.split(":"))
+        self.addCleanup(nodes.kill, "mirror")
+        wait_for("the mirror", lambda: mirror in nodes.shell("lan", "ss -ltn"))
+        file = {"mirrors": {private: {"endpoint": [f"http://{mirror}", f"http://{private}"]}},
+                "configs": {mirror: {"auth": {"username": "mirror", "password": "secret"}}, private: {"auth": self.AUTHS["*.example.test"]}}}
+        secrets = "/api/v1/namespaces/kube-system/secrets"
+        nodes.call("POST", secrets, {"metadata": {"name": "trireme-registries"}, "stringData": {"registries.yaml": json.dumps(file)}})
+        self.addCleanup(nodes.call, "DELETE", f"{secrets}/trireme-registries")
+        wrong = {".dockerconfigjson": json.dumps({"auths": {private: {"username": "pod", "password": "wrong"}}})}
+        nodes.call("POST", "secrets", {"metadata": {"name": "wrong"}, "type": "kubernetes.io/dockerconfigjson", "stringData": wrong})
+        wait_for("the logins", (nodes.folder / "n1/var/lib/kubelet/cluster-logins.json").exists)
+        for path in ("public", "private"):
+            self.start(f"mirrored-{path}", container(image=f"{private}/{path}/busybox:{path}"), imagePullSecrets=[{"name": "wrong"}])
+        log = nodes.file("mirror", "log").read_text()
+        self.assertRegex(log, r'/public/busybox/manifests/public.*" 200')
+        self.assertEqual(set(re.findall("login=(.*?);", log)), {"mirror:secret"})
+
+    def test_a_compressed_archive_is_imported(self) -> None:
+        nodes.shell("n1", """mkdir /run/packed; cd /run/packed; tar -xf /run/trireme/pause.tar; sed -i s,trireme/pause,packed, manifest.json
+            tar -czf /var/lib/packed.tar.gz *; mv /var/lib/packed.tar.gz /var/lib/kubelet/images""")
+        wait_for("the image", lambda: "localhost/packed:1" in nodes.shell("n1", f"{CTR} images list --quiet"), pause=0.5)
 
     def test_a_credential_provider_is_asked_once(self):
         folder, version = nodes.folder / "n1/run/providers", "credentialprovider.kubelet.k8s.io/v1"

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use anyhow::Result;
-use server_kubelet::{Kubelet, ServerTls};
+use server_kubelet::{Kubelet, ServerTls, Shutdown};
 use server_network::Network;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -43,7 +43,7 @@ pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::
         identify: Box::new(move |stream| Box::pin(super::port_clients::identify(masters.clone(), stream))),
         routes: trireme_endpoints::upgrade::serve,
     };
-    tokio::spawn(crate::registries::follow(client.clone(), flags.kubelet.root_dir.clone()));
+    tokio::spawn(crate::registries::follow(client.clone(), name.clone(), flags.kubelet.root_dir.clone()));
     let mut power_failure = signal(SignalKind::from_raw(rustix::process::Signal::POWER.as_raw()))?;
     let network = Network::start(server_network::Options {
         node: name.clone(),
@@ -69,12 +69,12 @@ pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::
     };
     let kubelet = Kubelet::start(options, tls).await?;
     systemd::ready("the node runs");
-    let machine_ends = tokio::select! {
-        () = shutdown::requested(&mut stop) => is_system_stopping().await,
-        _ = power_failure.recv() => true,
+    let machine_shutdown = tokio::select! {
+        () = shutdown::requested(&mut stop) => is_system_stopping().await.then_some(Shutdown::Planned),
+        _ = power_failure.recv() => Some(Shutdown::PowerFailure),
     };
-    if machine_ends {
-        systemd::extending(kubelet.shut_down()).await;
+    if let Some(reason) = machine_shutdown {
+        systemd::extending(kubelet.shut_down(reason)).await;
     }
     Ok(())
 }

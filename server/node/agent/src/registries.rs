@@ -2,28 +2,28 @@
 //!
 //! The node writes containerd's `hosts.toml` files, and the logins in Docker's format. Files that an administrator has written stay.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use api_json::{Value, json};
 use api_kube::{Change, Client, Reflector};
 use api_schema::yaml::{self, PlainScalars};
-use api_types::View;
-use api_types::core::Secret;
+use api_types::core::{Event, Secret};
+use api_types::{Time, View, typed};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
+use server_kubelet::{CLUSTER_HOSTS_MARK as MARK, endpoint_of, registry_at};
 use trireme_pki::write_private;
+use trireme_process::clock::now_us;
 
 /// The name of the Secret, in `kube-system`.
 pub const SECRET: &str = "trireme-registries";
 /// Its key.
 pub const KEY: &str = "registries.yaml";
-/// The first line of the files that follow from the Secret.
-const MARK: &str = "# From the Secret kube-system/trireme-registries. Remove this line to keep changes.\n";
 
 /// A `registries.yaml`.
 #[derive(Default, Deserialize)]
@@ -53,6 +53,8 @@ struct Login {
     username: Option<String>,
     password: Option<String>,
     auth: Option<String>,
+    #[serde(alias = "identitytoken")]
+    identity_token: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -65,11 +67,51 @@ struct Tls {
 }
 
 impl Login {
-    /// `user:password` in base64.
-    fn encoded(&self) -> Option<String> {
+    /// The entry of Docker's format; `None` for an empty login.
+    fn entry(&self) -> Option<Value> {
         let pair = self.username.as_ref().map(|user| format!("{user}:{}", self.password.as_deref().unwrap_or("")));
-        pair.map(|pair| STANDARD.encode(pair)).or_else(|| self.auth.clone())
+        let auth = pair.map(|pair| STANDARD.encode(pair)).or_else(|| self.auth.clone());
+        match &self.identity_token {
+            Some(token) => Some(json!({"auth": auth, "identitytoken": token})),
+            None => Some(json!({"auth": auth?})),
+        }
     }
+}
+
+impl Tls {
+    /// k3s reads the booleans of YAML 1.1.
+    fn skips_verification(&self) -> Result<bool> {
+        match self.insecure_skip_verify.as_deref().unwrap_or_default().to_lowercase().as_str() {
+            "true" | "yes" | "y" | "on" => Ok(true),
+            "false" | "no" | "n" | "off" | "" => Ok(false),
+            other => bail!("insecure_skip_verify must be true or false, not {other:?}"),
+        }
+    }
+}
+
+/// The parts of a mirror's address.
+struct Endpoint<'a> {
+    scheme: &'a str,
+    host: &'a str,
+    path: &'a str,
+}
+
+impl<'a> Endpoint<'a> {
+    /// The default scheme is HTTPS, except for an unusual port on loopback.
+    fn parse(text: &'a str) -> Self {
+        let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
+        let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let is_plain = host
+            .rsplit_once(':')
+            .is_some_and(|(name, port)| matches!(name, "localhost" | "127.0.0.1" | "[::1]") && port != "443");
+        let default = if is_plain { "http" } else { "https" };
+        Self { scheme: if scheme.is_empty() { default } else { scheme }, host, path: path.trim_end_matches('/') }
+    }
+}
+
+/// The registry that a key of `configs` is for. The key may be a URL.
+fn registry_of(key: &str) -> &str {
+    registry_at(if key.contains("://") { Endpoint::parse(key).host } else { key })
 }
 
 impl Registries {
@@ -79,44 +121,82 @@ impl Registries {
         let this: Self = if value.is_null() { Self::default() } else { api_json::from_value(value)? };
         for name in this.names() {
             let is_host = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte));
-            ensure!(name == "*" || (is_host && !name.starts_with('.')), "{name:?} is no host name of a registry");
             ensure!(
-                this.mirror(name).is_none_or(|it| it.rewrite.is_none()),
-                "mirrors.{name}: containerd has no rewrite"
+                name == "*" || (is_host && !name.is_empty() && !name.starts_with('.')),
+                "{name:?} is no host name of a registry"
             );
+            let rewrite = this.mirror(name).and_then(|mirror| mirror.rewrite.as_ref());
+            ensure!(rewrite.is_none_or(BTreeMap::is_empty), "mirrors.{name}: containerd has no rewrite");
+            this.hosts_toml(name)?;
         }
         Ok(this)
     }
 
-    fn names(&self) -> impl Iterator<Item = &str> {
-        let mirrors = self.mirrors.iter().flat_map(BTreeMap::keys);
-        mirrors.chain(self.configs.iter().flat_map(BTreeMap::keys)).map(String::as_str)
+    /// Reads and checks the file in the Secret.
+    pub fn of_secret(secret: &Secret) -> Result<Self> {
+        let text = secret.data().get(KEY).with_context(|| format!("it has no key {KEY}"))?;
+        Self::parse(&STANDARD.decode(text)?)
     }
 
+    /// Names a part of the file that has no effect.
+    pub fn warning(&self) -> Option<&'static str> {
+        let has_default_login = self.config("*").is_some_and(|config| config.auth.is_some());
+        (has_default_login && self.hosts().all(|host| self.own_config(host).is_some()))
+            .then_some("the login under \"*\" is unused: it goes only to hosts that `mirrors` names, so put it under its registry's name")
+    }
+
+    /// The registries that have an entry.
+    fn names(&self) -> impl Iterator<Item = &str> {
+        let mirrors = self.mirrors.iter().flat_map(BTreeMap::keys).map(String::as_str);
+        mirrors.chain(self.configs.iter().flat_map(BTreeMap::keys).map(|key| registry_of(key)))
+    }
+
+    /// All registries and mirrors that the file names. No other gets a login: any pod can name any registry.
+    fn hosts(&self) -> impl Iterator<Item = &str> {
+        let mirrors = self.names().flat_map(|name| self.endpoints(name)).map(|endpoint| endpoint.host);
+        self.names().chain(mirrors).filter(|host| *host != "*").map(registry_at)
+    }
+
+    /// As in k3s, a registry with a login or TLS settings of its own does not use the mirrors of `*`.
     fn mirror(&self, name: &str) -> Option<&Mirror> {
         let find = |name| self.mirrors.as_ref()?.get(name)?.as_ref();
-        find(name).or_else(|| find("*"))
+        let is_private = self.own_config(name).is_some_and(|config| config.auth.is_some() || config.tls.is_some());
+        if is_private { find(name) } else { find(name).or_else(|| find("*")) }
+    }
+
+    fn endpoints(&self, name: &str) -> Vec<Endpoint<'_>> {
+        let texts = self.mirror(name).and_then(|mirror| mirror.endpoint.as_deref()).unwrap_or_default();
+        texts.iter().map(|text| Endpoint::parse(text)).collect()
+    }
+
+    /// An empty entry counts: it exempts its host from `*`.
+    fn own_config(&self, host: &str) -> Option<&Config> {
+        let entries = self.configs.iter().flatten().filter(|(key, _)| registry_of(key) == registry_at(host));
+        let (_, config) = entries.max_by_key(|(_, config)| config.is_some())?;
+        Some(config.as_ref().unwrap_or(&Config { auth: None, tls: None }))
     }
 
     fn config(&self, host: &str) -> Option<&Config> {
-        let find = |name| self.configs.as_ref()?.get(name)?.as_ref();
-        find(host).or_else(|| find("*"))
+        self.own_config(host).or_else(|| self.own_config("*"))
     }
 
     /// containerd tries the mirrors in their order, then the registry itself. A JSON string is a TOML string.
     fn hosts_toml(&self, name: &str) -> Result<String> {
         let mut text = MARK.to_owned() + &self.tls_keys(name)?;
-        for endpoint in self.mirror(name).and_then(|mirror| mirror.endpoint.as_ref()).into_iter().flatten() {
-            let (scheme, rest) = endpoint.split_once("://").unwrap_or(("https", endpoint));
-            let (host, path) = rest.trim_end_matches('/').split_once('/').unwrap_or((rest.trim_end_matches('/'), ""));
-            let table = format!("host.{}", Value::from(format!("{scheme}://{rest}")));
-            write!(text, "[{table}]\ncapabilities = [\"pull\", \"resolve\"]\n{}", self.tls_keys(host)?)?;
-            if !matches!(path, "" | "v2") {
-                text.push_str("override_path = true\n");
+        let mut seen = BTreeSet::new();
+        for Endpoint { scheme, host, path } in self.endpoints(name) {
+            let url = format!("{scheme}://{}{path}", endpoint_of(host));
+            if !seen.insert(url.clone()) {
+                continue;
             }
-            // CRI has a login for the image's own registry alone.
-            if let Some(login) = self.config(host).filter(|_| host != name).and_then(|it| it.auth.as_ref()?.encoded()) {
-                writeln!(text, "[{table}.header]\nauthorization = {}", Value::from(format!("Basic {login}")))?;
+            write!(
+                text,
+                "[host.{}]\ncapabilities = [\"pull\", \"resolve\"]\n{}",
+                Value::from(url),
+                self.tls_keys(host)?
+            )?;
+            if !matches!(path, "" | "/v2") {
+                text.push_str("override_path = true\n");
             }
         }
         // containerd 1.6 fails on a file without this table.
@@ -132,7 +212,7 @@ impl Registries {
         if let Some(certificate) = &tls.cert_file {
             writeln!(text, "client = {}", json!([[certificate, tls.key_file.as_deref().unwrap_or("")]]))?;
         }
-        if tls.insecure_skip_verify.as_ref().is_some_and(|skip| skip.eq_ignore_ascii_case("true")) {
+        if tls.skips_verification()? {
             text.push_str("skip_verify = true\n");
         }
         Ok(text)
@@ -154,8 +234,8 @@ impl Registries {
             fs::create_dir_all(path.parent().unwrap_or(root_dir))?;
             write_private(path, self.hosts_toml(name)?.as_bytes())?;
         }
-        let login = |host: &str| Some((host.to_owned(), json!({"auth": self.config(host)?.auth.as_ref()?.encoded()?})));
-        let logins: BTreeMap<String, Value> = self.names().filter_map(login).collect();
+        let login = |host: &str| Some((host.to_owned(), self.config(host)?.auth.as_ref()?.entry()?));
+        let logins: BTreeMap<String, Value> = self.hosts().filter_map(login).collect();
         let path = root_dir.join(server_kubelet::CLUSTER_LOGINS);
         if logins.is_empty() && !path.exists() {
             return Ok(());
@@ -165,7 +245,7 @@ impl Registries {
 }
 
 /// Follows the Secret for ever. While it is faulty, the files stay as they are.
-pub(crate) async fn follow(client: Client, root_dir: PathBuf) {
+pub(crate) async fn follow(client: Client, node: String, root_dir: PathBuf) {
     let path = format!("/api/v1/namespaces/kube-system/secrets?fieldSelector=metadata.name={SECRET}");
     let mut secrets = Reflector::new(&client, path);
     loop {
@@ -174,14 +254,25 @@ pub(crate) async fn follow(client: Client, root_dir: PathBuf) {
             Change::Applied(secret) => Some(secret),
             Change::Deleted(_) => None,
         };
-        let write = || {
-            let Some(secret) = &secret else { return Registries::default().write(&root_dir) };
-            let text = Secret::of(secret).data().get(KEY).with_context(|| format!("it has no key {KEY}"))?;
-            Registries::parse(&STANDARD.decode(text)?)?.write(&root_dir)
+        let secret = secret.as_ref().map(Secret::of);
+        let registries = secret.map_or_else(|| Ok(Registries::default()), Registries::of_secret);
+        let message = match registries.and_then(|it| it.write(&root_dir).map(|()| it.warning())) {
+            Ok(None) => continue,
+            Ok(Some(warning)) => warning.to_owned(),
+            Err(error) => format!("it is not used: {error:#}"),
         };
-        if let Err(error) = write() {
-            tracing::warn!("the Secret kube-system/{SECRET} is not used: {error:#}");
-        }
+        tracing::warn!("the Secret kube-system/{SECRET}: {message}");
+        // More people can read events than Secrets, and the reason may quote a password.
+        let message = "The node does not use all of registries.yaml; `trireme doctor` or the node's log says why";
+        let now = Time::at(now_us());
+        let uid = secret.map(|secret| secret.metadata().uid());
+        let event = typed!(Event {
+            metadata: { generate_name: format!("{SECRET}-") },
+            involved_object: { api_version: "v1", kind: "Secret", namespace: "kube-system", name: SECRET, uid },
+            type: "Warning", reason: "InvalidRegistries", message, source: { component: "kubelet", host: node },
+            count: 1, first_timestamp: now, last_timestamp: now,
+        });
+        let _ = client.create("/api/v1/namespaces/kube-system/events", event.json()).await;
     }
 }
 
@@ -209,8 +300,6 @@ configs:
         Registries::parse(FILE.as_bytes()).unwrap().write(root.path()).unwrap();
         let expected = r#"[host."http://m.example:5000"]
 capabilities = ["pull", "resolve"]
-[host."http://m.example:5000".header]
-authorization = "Basic dTowMTIz"
 [host."https://n.example/v2/a"]
 capabilities = ["pull", "resolve"]
 ca = "/ca.crt"
@@ -228,10 +317,40 @@ override_path = true
     }
 
     #[test]
+    fn the_wildcard_applies_as_in_k3s() {
+        let text = "
+mirrors: {'*': {endpoint: ['localhost:5000', 'http://localhost:5000/']}}
+configs:
+  '*': {tls: {insecure_skip_verify: yes}, auth: {auth: dTpw}}
+  exempt.example:
+  https://private.example/v2: {auth: {identity_token: t}}
+";
+        let registries = Registries::parse(text.as_bytes()).unwrap();
+        let file = |name| registries.hosts_toml(name).unwrap().replace(MARK, "");
+        let mirror = "[host.\"http://localhost:5000\"]\ncapabilities = [\"pull\", \"resolve\"]\nskip_verify = true\n";
+        assert_eq!(file("*"), format!("skip_verify = true\n{mirror}"));
+        assert_eq!(file("exempt.example"), mirror);
+        assert_eq!(file("private.example"), "[host]\n");
+
+        let root = tempfile::tempdir().unwrap();
+        registries.write(root.path()).unwrap();
+        let logins: Value =
+            api_json::from_slice(&fs::read(root.path().join(server_kubelet::CLUSTER_LOGINS)).unwrap()).unwrap();
+        let expected =
+            json!({"localhost:5000": {"auth": "dTpw"}, "private.example": {"auth": null, "identitytoken": "t"}});
+        assert_eq!((&logins["auths"], registries.warning()), (&expected, None));
+        assert!(Registries::parse(b"configs: {'*': {auth: {auth: dTpw}}}").unwrap().warning().is_some());
+    }
+
+    #[test]
     fn a_faulty_file_is_refused() {
-        for text in
-            ["mirrors: {../x: }", "mirror: {}", "mirrors: {a: {rewrite: {x: y}}}", "mirrors: {a: {endpoint: b}}"]
-        {
+        for text in [
+            "mirrors: {../x: }",
+            "mirror: {}",
+            "configs: {a: {tls: {insecure_skip_verify: maybe}}}",
+            "mirrors: {a: {rewrite: {x: y}}}",
+            "mirrors: {a: {endpoint: b}}",
+        ] {
             assert!(Registries::parse(text.as_bytes()).is_err(), "{text}");
         }
     }

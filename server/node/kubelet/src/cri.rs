@@ -28,6 +28,13 @@ impl From<&str> for Id {
     }
 }
 
+impl ImageSpec {
+    /// An image by its id or name, and its name in the pod.
+    pub fn new(image: &str, name_in_pod: &str) -> Self {
+        Self { image: image.to_owned(), user_specified_image: name_in_pod.to_owned() }
+    }
+}
+
 /// A statistic that the runtime may leave out.
 pub fn number(value: Option<Int64>) -> i64 {
     value.unwrap_or_default().value
@@ -284,8 +291,12 @@ impl Runtime {
     }
 
     /// Pulls an image, and returns its id.
-    pub async fn pull_image(&self, name: &str, auth: Option<AuthConfig>) -> Result<String> {
-        let request = PullImageRequest { image: Some(name.into()), auth };
+    pub async fn pull_image(&self, name: &str, auth: Option<AuthConfig>, sandbox: &SandboxConfig) -> Result<String> {
+        let request = Box::new(PullImageRequest {
+            image: Some(ImageSpec::new(name, name)),
+            auth,
+            sandbox_config: Some(sandbox.clone()),
+        });
         Ok(self.counted::<Id>("ImageService", "PullImage", request, PULL_LIMIT).await?.id)
     }
 

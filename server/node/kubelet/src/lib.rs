@@ -40,8 +40,10 @@ pub use flags::Flags;
 pub use host::machine::{default_address, hostname};
 pub use host::preflight::machine_problems;
 pub use host::program::is_installed;
-pub use registry::CLUSTER_LOGINS;
+pub use node::shutdown::Shutdown;
+pub use registry::{CLUSTER_HOSTS_MARK, CLUSTER_LOGINS};
 pub use server::{PortClient, PortStream, ServerTls};
+pub use server_pod_planner::spec::image::{endpoint_of, registry_at};
 
 use containerd::Containerd;
 use context::Context;
@@ -87,8 +89,8 @@ impl Kubelet {
     }
 
     /// Graceful node shutdown: ends all pods, the critical ones last, and reports that.
-    pub async fn shut_down(&self) {
-        node::shutdown::end_pods(&self.context).await;
+    pub async fn shut_down(&self, shutdown: Shutdown) {
+        node::shutdown::end_pods(&self.context, shutdown).await;
     }
 }
 

@@ -56,6 +56,8 @@ pub struct PodHandle {
     pub removed: OnceLock<()>,
     /// Set when the node ends it.
     pub kill: OnceLock<Kill>,
+    /// Set when its containers stop until the next boot: their longest grace period.
+    pub suspend_grace_s: OnceLock<i64>,
     /// What CSI drivers last said of its volumes' usage, by volume, as entries of the Summary.
     pub volume_stats: Mutex<BTreeMap<String, VolumeStats>>,
     /// By volume.

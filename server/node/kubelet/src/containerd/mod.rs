@@ -2,8 +2,10 @@
 //!
 //! It outlives the agent, because it copies the containers' output into their logs. The next agent adopts it.
 
+mod archives;
 mod extensions;
 mod pause;
+mod process;
 
 use std::collections::HashMap;
 use std::fs;
@@ -23,7 +25,7 @@ use crate::cri::Runtime;
 use crate::flags::{Flags, RUN_DIR};
 use crate::grpc;
 use crate::host::folder_watch::FolderWatch;
-use crate::host::{files, machine, program};
+use crate::host::{files, machine};
 
 /// containerd finds its containers again before it answers, which takes a while on a full node.
 const START_LIMIT: Duration = Duration::from_secs(60);
@@ -54,11 +56,15 @@ impl Containerd {
         Ok(())
     }
 
-    /// Starts or adopts it, waits until it answers, and imports the images. One with other settings is restarted, which
-    /// containers survive.
+    /// Starts or adopts it, waits until it answers, and imports the images. One with other settings, or of a replaced
+    /// program, is restarted, which containers survive.
     pub async fn start(&self) -> Result<()> {
         self.check_owner().await?;
         self.configure().await?;
+        if self.pid().await.is_some_and(process::is_outdated) {
+            tracing::info!("restarting containerd: its program or its environment has changed");
+            self.stop().await?;
+        }
         self.launch().await
     }
 
@@ -149,7 +155,7 @@ impl Containerd {
             let modified = archive.metadata().and_then(|file| file.modified()).ok();
             let new = self.imported.lock().insert(archive.clone(), modified) != Some(modified);
             if new
-                && files::name(&archive).ends_with(".tar")
+                && !files::name(&archive).starts_with('.')
                 && let Err(error) = self.import(&archive).await
             {
                 tracing::warn!("{error:#}");
@@ -158,9 +164,7 @@ impl Containerd {
     }
 
     async fn import(&self, archive: &Path) -> Result<()> {
-        program::run(program::ctr(&self.flags).args(["images", "import"]).arg(archive))
-            .await
-            .with_context(|| format!("importing {}", archive.display()))
+        archives::import(&self.flags, archive).await.with_context(|| format!("importing {}", archive.display()))
     }
 
     /// The configuration, in the version that containerd 1.6 and 2 both read.

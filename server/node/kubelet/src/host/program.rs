@@ -1,5 +1,7 @@
 //! Runs programs of the machine.
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result, ensure};
 use tokio::process::Command;
 
@@ -22,5 +24,10 @@ pub fn ctr(flags: &Flags) -> Command {
 
 /// Whether a program is in `PATH`.
 pub fn is_installed(name: &str) -> bool {
-    std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).any(|folder| folder.join(name).is_file())
+    find(name).is_some()
+}
+
+/// The file of a program in `PATH`.
+pub fn find(name: &str) -> Option<PathBuf> {
+    std::env::split_paths(&std::env::var_os("PATH")?).map(|directory| directory.join(name)).find(|file| file.is_file())
 }

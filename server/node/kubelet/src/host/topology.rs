@@ -19,6 +19,14 @@ pub fn nodes() -> BTreeSet<u32> {
     Some(list("node/online")).filter(|nodes| !nodes.is_empty()).unwrap_or_else(|| [0].into())
 }
 
+/// The number of the machine's CPUs, whichever of them this process may use.
+pub fn cpu_count() -> usize {
+    match list("cpu/online").len() {
+        0 => std::thread::available_parallelism().map_or(1, usize::from),
+        online => online,
+    }
+}
+
 /// The CPUs that are online.
 pub fn cpus() -> BTreeMap<u32, Place> {
     let nodes: Vec<_> = nodes().into_iter().map(|node| (node, list(&format!("node/node{node}/cpulist")))).collect();

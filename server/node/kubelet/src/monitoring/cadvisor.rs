@@ -11,7 +11,7 @@ use server_pod_planner::usage::{self, Reading};
 use crate::context::Context;
 use crate::host::cgroups::{BEST_EFFORT, BURSTABLE, Cgroups};
 use crate::host::clock::now_us;
-use crate::host::{files, machine};
+use crate::host::{files, machine, topology};
 use crate::pod_table::PodHandle;
 
 /// The `image` of a sandbox: CRI does not name it, and dashboards take the series that have one.
@@ -47,7 +47,7 @@ pub fn scrape(context: &Context) -> Page {
         scrape.cgroup(Subject { id: &context.cgroups.path(group), ..root });
     }
     context.pods.active().iter().for_each(|handle| scrape.pod(handle));
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let cores = topology::cpu_count();
     for (name, help, value) in [
         ("machine_cpu_cores", "Logical processors.", cores as i64),
         ("machine_memory_bytes", "Memory of the machine.", machine::memory().capacity),

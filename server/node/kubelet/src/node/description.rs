@@ -8,7 +8,7 @@ use api_types::{Amount, ConditionStatus, MapOf, View, fill, typed};
 
 use crate::context::Context;
 use crate::cri::{Feature, Handler, Image};
-use crate::host::{files, machine};
+use crate::host::{files, machine, topology};
 
 /// The largest images that a Node lists, as by the kubelet.
 const IMAGES_MAX: usize = 50;
@@ -28,12 +28,17 @@ const PRESSURES: [(&str, [&str; 2]); 3] = [
 
 /// The Node to register.
 pub fn node(context: &Context) -> Node {
+    node_with(context, &context.flags.node_labels)
+}
+
+/// The same, with these labels in place of `--node-labels`.
+pub fn node_with(context: &Context, chosen: &[(String, String)]) -> Node {
     let (flags, architecture) = (&context.flags, machine::architecture());
     let mut labels = typed!(MapOf<String> {
         "kubernetes.io/hostname" => context.name, "kubernetes.io/os" => "linux", "kubernetes.io/arch" => architecture,
         "beta.kubernetes.io/os" => "linux", "beta.kubernetes.io/arch" => architecture,
     });
-    labels.extend(flags.node_labels.iter().cloned());
+    labels.extend(chosen.iter().cloned());
     let mut taints = flags.register_with_taints.clone();
     if flags.cloud_provider.is_some() {
         let key = "node.cloudprovider.kubernetes.io/uninitialized";
@@ -120,7 +125,7 @@ fn machine_status(context: &Context, stored: &NodeStatus) -> NodeStatus {
 /// Capacity and allocatable. Extended resources that others have put into the capacity are allocatable in full.
 fn resources(context: &Context, stored: &NodeStatus) -> (MapOf<Amount>, MapOf<Amount>) {
     let (flags, huge_pages) = (&context.flags, machine::huge_pages());
-    let cores = std::thread::available_parallelism().map_or(1, usize::from) as i64;
+    let cores = topology::cpu_count() as i64;
     let mut capacity = typed!(MapOf<Amount> { "cpu" => cores.to_string(), "pods" => flags.max_pods.to_string() });
     let mut allocatable = capacity.clone();
     allocatable.insert("cpu", Quantity::from_milli((cores * 1000 - reserved(context, "cpu")).max(0)));

@@ -11,12 +11,14 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use panic_boundary::{Part, restarting};
+use server_pod_planner::spec::cgroup_driver::CgroupDriver;
 use server_pod_planner::spec::limits::{Amounts, Limits, amounts};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::context::Context;
 use crate::host::cgroups::BEST_EFFORT;
+use crate::host::slices;
 use crate::resources;
 use crate::volumes::csi;
 
@@ -27,6 +29,11 @@ pub fn start(context: &Arc<Context>, tasks: &mut JoinSet<()>) -> Result<()> {
     let shares = Limits::new(&amounts(node.status().allocatable()), &Amounts::new());
     let memory_bytes =
         amounts(node.status().capacity()).get("memory").map(|all| all - description::reserved(context, "memory"));
+    if context.cgroups.driver() == CgroupDriver::Systemd
+        && let Err(error) = slices::exempt_from_shutdown(&context.cgroups.path(""))
+    {
+        tracing::warn!("a shutdown may cut pre-stop hooks short: {error:#}");
+    }
     context.cgroups.apply("", &Limits { memory_bytes, ..shares })?;
     context.cgroups.apply(BEST_EFFORT, &Limits::new(&Amounts::new(), &Amounts::new()))?;
     context.node.send_replace(node);

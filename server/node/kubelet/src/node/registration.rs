@@ -60,7 +60,7 @@ pub async fn keep_node(context: Arc<Context>) {
 impl StatusWriter {
     async fn write(&mut self, context: &Context, stored: &Node) -> Result<(), Error> {
         if !stored.is_present() {
-            context.client.create("/api/v1/nodes", description::node(context).json()).await?;
+            Box::pin(register(context)).await?;
             tracing::info!(node = context.name, "registered");
             return Ok(());
         }
@@ -79,6 +79,29 @@ impl StatusWriter {
         }
         Ok(())
     }
+}
+
+/// Creates the Node, without the labels that a node may not give itself.
+async fn register(context: &Context) -> Result<Value, Error> {
+    const NODES: &str = "/api/v1/nodes";
+    match context.client.create(NODES, description::node(context).json()).await {
+        Err(error) if error.code() == 403 => {}
+        outcome => return outcome,
+    }
+    let dry_run = format!("{NODES}?dryRun=All");
+    context.client.create(&dry_run, description::node_with(context, &[]).json()).await?;
+    let mut allowed = Vec::new();
+    for label in &context.flags.node_labels {
+        match context.client.create(&dry_run, description::node_with(context, std::slice::from_ref(label)).json()).await
+        {
+            Ok(_) => allowed.push(label.clone()),
+            Err(error) if error.code() == 403 => {
+                tracing::warn!(%error, "a label is left out: set it with `kubectl label node`")
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    context.client.create(NODES, description::node_with(context, &allowed).json()).await
 }
 
 /// Gives conditions their times, and tells whether one differs from the stored one.

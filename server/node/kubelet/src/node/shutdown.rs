@@ -1,11 +1,16 @@
 //! Graceful node shutdown: pods end with their hooks before the machine does, and controllers replace them at once.
+//!
+//! A pod that no controller would replace only stops its containers, which start again after the boot.
 
 use std::time::Duration;
 
+use api_json::json;
+use api_types::core::{Pod, RestartPolicy};
 use futures::future::join_all;
 use server_pod_planner::spec::limits::is_critical;
-use server_pod_planner::sync::Kill;
+use server_pod_planner::sync::{Instance, Kill, Observed, fencing};
 
+use crate::cluster::{pod_path, uid};
 use crate::context::Context;
 use crate::host::clock::seconds;
 use crate::pod_table::{PodHandle, is_unfinished};
@@ -13,14 +18,59 @@ use crate::pod_table::{PodHandle, is_unfinished};
 /// After the grace period: for killing what is left, and for writing the status.
 const MARGIN: Duration = Duration::from_secs(5);
 
+/// Why a node shuts down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shutdown {
+    /// The machine reboots, or is switched off.
+    Planned,
+    /// It is about to lose its power, and may not return: all pods fail.
+    PowerFailure,
+}
+
 /// Ends ordinary pods in two thirds of the time, then the critical ones, which serve the others.
-pub async fn end_pods(context: &Context) {
+pub async fn end_pods(context: &Context, shutdown: Shutdown) {
     context.node_state.send_modify(|state| state.shutting_down = true);
     for (critical, thirds) in [(false, 2), (true, 1)] {
         let (pods, grace_s) = (context.pods.active(), i64::from(context.flags.shutdown_grace_seconds) * thirds / 3);
-        let ends =
-            pods.iter().filter(|handle| is_critical(&handle.pod()) == critical).map(|handle| end(handle, grace_s));
+        let ends = pods.iter().filter(|handle| is_critical(&handle.pod()) == critical).map(async |handle| {
+            if shutdown == Shutdown::Planned && survives_boot(&handle.pod()) {
+                suspend(handle, grace_s).await;
+            } else {
+                end(handle, grace_s).await;
+            }
+        });
         let _ = tokio::time::timeout(seconds(grace_s) + MARGIN, join_all(ends)).await;
+    }
+    let pods = context.pods.all();
+    let _ = tokio::time::timeout(MARGIN, join_all(pods.iter().map(|handle| delete_if_replaced(context, handle)))).await;
+}
+
+/// With another restart policy, a container that exits well on SIGTERM would count as having finished its work.
+fn survives_boot(pod: &Pod) -> bool {
+    matches!(controller_kind(pod), None | Some("Node"))
+        && pod.spec().restart_policy() == Some(RestartPolicy::Always)
+        && !fencing::is_promised(pod)
+}
+
+fn controller_kind(pod: &Pod) -> Option<&str> {
+    Some(pod.metadata().owner_references().iter().find(|owner| owner.controller() == Some(true))?.kind())
+}
+
+async fn suspend(handle: &PodHandle, grace_s: i64) {
+    let _ = handle.suspend_grace_s.set(grace_s);
+    handle.wake.notify_one();
+    let has_stopped = |pod: &Observed| pod.suspend_grace_s.is_some() && !pod.instances.iter().any(Instance::alive);
+    let _ = handle.report.subscribe().wait_for(|report| has_stopped(&report.observed)).await;
+}
+
+/// A ReplicaSet never deletes its failed pods, so each shutdown would leave more of them.
+async fn delete_if_replaced(context: &Context, handle: &PodHandle) {
+    let pod = handle.pod();
+    let is_shut_down =
+        handle.kill.get().is_some_and(|kill| kill.reason == "Terminated" || kill.reason == "NodeShutdown");
+    if is_shut_down && matches!(controller_kind(&pod), Some("ReplicaSet" | "ReplicationController")) {
+        // If this fails, the failed pod stays, as it does with the kubelet.
+        let _ = context.client.delete(&pod_path(&pod), &json!({"preconditions": {"uid": uid(&pod)}})).await;
     }
 }
 

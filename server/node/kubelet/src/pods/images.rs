@@ -14,11 +14,11 @@ use server_pod_planner::spec::registry::{Keyring, Login};
 use tokio::time::Instant;
 
 use super::actions::{Failed, Warning, failed_with};
-use super::config::Images;
+use super::config::{self, Images};
 use crate::cluster::events::ContainerEvents;
 use crate::cluster::uid;
 use crate::context::Context;
-use crate::cri::{AuthConfig, Image};
+use crate::cri::{AuthConfig, Image, ImageSpec};
 use crate::host::files;
 use crate::registry;
 
@@ -32,7 +32,7 @@ pub async fn ensure_all(context: &Context, pod: &Pod, container: Container<'_>) 
             && container.spec.volume_mounts().iter().any(|mount| mount.name() == volume.name())
         {
             let image = puller.ensure(volume.image().reference(), volume.image().pull_policy()).await?;
-            images.volumes.insert(volume.name().to_owned(), image.id);
+            images.volumes.insert(volume.name().to_owned(), ImageSpec::new(&image.id, volume.image().reference()));
         }
     }
     Ok(images)
@@ -97,11 +97,13 @@ impl Puller<'_> {
         let (Context { runtime, pull_records, .. }, begun) = (self.context, Instant::now());
         let mut logins = self.logins(repository).await?.into_iter();
         self.events.normal("Pulling", &format!("Pulling image {name:?}"));
+        // CRI-O chooses the signature policy by the pod's namespace.
+        let sandbox = Box::new(config::sandbox(self.context, self.pod, 0)?);
         let is_private = logins.as_slice().iter().any(|login| login.owner.is_some());
         let intent = is_private.then(|| pull_records.announce(name, uid(self.pod))).transpose()?;
         let (id, login) = loop {
             let login = logins.next();
-            match runtime.pull_image(name, login.clone().map(auth_config)).await {
+            match runtime.pull_image(name, login.clone().map(auth_config), &sandbox).await {
                 Ok(id) => break (id, login),
                 Err(_) if logins.len() > 0 => {}
                 Err(error) => {
@@ -118,7 +120,7 @@ impl Puller<'_> {
         Ok(image)
     }
 
-    /// The logins for a repository: the pod's, the node's, and those of credential providers.
+    /// The logins for a repository: the pod's, the node's, those of credential providers, and the cluster's.
     async fn logins(&self, repository: &str) -> Result<Vec<Login>> {
         let Self { context, pod, .. } = *self;
         let names = pod.spec().image_pull_secrets().iter().map(|secret| secret.name());
@@ -142,13 +144,19 @@ impl Puller<'_> {
             context.events.warning(pod, "FailedToRetrieveImagePullSecret", &message);
         }
         let provided = context.credential_providers.logins(&context.client, pod, repository).await;
-        Ok([keyring.lookup(repository), registry::node_keyring(&context.flags.root_dir).lookup(repository), provided]
-            .concat())
+        let of_node = registry::node_keyring(&context.flags.root_dir).lookup(repository);
+        Ok(registry::with_cluster_logins(
+            &context.flags,
+            repository,
+            [keyring.lookup(repository), of_node, provided].concat(),
+        ))
     }
 }
 
-fn auth_config(Login { username, password, identity_token, .. }: Login) -> AuthConfig {
-    AuthConfig { username, password, identity_token }
+fn auth_config(Login { username, password, identity_token, host, .. }: Login) -> AuthConfig {
+    // containerd compares only the host of this URL.
+    let server_address = host.map(|host| format!("https://{host}")).unwrap_or_default();
+    AuthConfig { username, password, server_address, identity_token }
 }
 
 /// `None` for a login that all pods have.

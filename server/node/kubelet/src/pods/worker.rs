@@ -195,6 +195,7 @@ impl Worker {
         self.accept(pod);
         self.observed.recall(&self.pod, &self.status);
         let now_us = now_us();
+        self.observed.suspend_grace_s = self.handle.suspend_grace_s.get().copied();
         let expiry_us = self.check_lease(now_us);
         let deadline_us = self.notice_end(now_us);
         self.probers.update(&self.context, &self.handle, &mut self.observed, &self.status);

@@ -1,5 +1,6 @@
 //! The node's dealings with image registries: its own logins, credential providers, and the record of who has pulled what.
 
+mod cluster_logins;
 mod providers;
 mod pull_records;
 
@@ -8,13 +9,11 @@ use std::path::{Path, PathBuf};
 use api_json::Value;
 use server_pod_planner::spec::registry::Keyring;
 
+pub use cluster_logins::{CLUSTER_HOSTS_MARK, CLUSTER_LOGINS, with_cluster_logins};
 pub use providers::Providers;
 pub use pull_records::PullRecords;
 
-/// The file in `--root-dir` with the logins that are set for the whole cluster, in Docker's format.
-pub const CLUSTER_LOGINS: &str = "cluster-logins.json";
-
-/// The node's own logins: the first `config.json` in the kubelet's places, or else the first `.dockercfg`; then the cluster's.
+/// The node's own logins: the first `config.json` in the kubelet's places, or else the first `.dockercfg`.
 pub fn node_keyring(root_dir: &Path) -> Keyring {
     let (home, mut keyring) = (PathBuf::from(std::env::var_os("HOME").unwrap_or("/".into())), Keyring::default());
     let first = |files: [PathBuf; 3]| {
@@ -27,11 +26,6 @@ pub fn node_keyring(root_dir: &Path) -> Keyring {
     match first([root_dir.into(), home.join(".docker"), "/.docker".into()].map(|folder| folder.join("config.json"))) {
         Some(config) => keyring.add_config(&config, None),
         None => keyring.add(&first(places.map(|folder| folder.join(".dockercfg"))).unwrap_or_default(), None),
-    }
-    if let Ok(Ok(config)) =
-        std::fs::read(root_dir.join(CLUSTER_LOGINS)).map(|text| api_json::from_slice::<Value>(&text))
-    {
-        keyring.add_config(&config, None);
     }
     keyring
 }

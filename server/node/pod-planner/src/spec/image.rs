@@ -21,6 +21,16 @@ pub(super) fn canonical_host(host: &str) -> &str {
     host.strip_prefix("index.").filter(|rest| *rest == DEFAULT_HOST).unwrap_or(host)
 }
 
+/// The host at which a registry is reached. Only that of the default registry differs from its name.
+pub fn endpoint_of(registry: &str) -> String {
+    if registry == DEFAULT_HOST { format!("registry-1.{registry}") } else { registry.to_owned() }
+}
+
+/// The name of the registry at a host.
+pub fn registry_at(host: &str) -> &str {
+    if host == endpoint_of(DEFAULT_HOST) { DEFAULT_HOST } else { canonical_host(host) }
+}
+
 fn parse(image: &str) -> Result<String, String> {
     if is_hexadecimal(image, 64) {
         return Err(format!("invalid repository name ({image}), cannot specify 64-byte hexadecimal strings"));

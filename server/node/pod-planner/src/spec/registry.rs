@@ -18,6 +18,8 @@ pub struct Login {
     pub password: String,
     /// A token in place of both.
     pub identity_token: String,
+    /// The only host that may get it. `None` leaves that to the runtime.
+    pub host: Option<String>,
     /// The UID of the Secret or ServiceAccount that it comes from. `None` for the node's logins, which all pods share.
     pub owner: Option<String>,
 }
@@ -75,7 +77,7 @@ fn login(entry: &Value, owner: Option<&str>) -> Option<Login> {
         // The runtime would prefer the user, who is a placeholder then.
         username.clear();
     }
-    Some(Login { username, password, identity_token, owner: owner.map(str::to_owned) })
+    Some(Login { username, password, identity_token, host: None, owner: owner.map(str::to_owned) })
 }
 
 /// A pattern as `HOST/PATH`: without a scheme, and without the version of the registry's API.

@@ -45,6 +45,8 @@ pub struct Observed {
     pub failures: BTreeMap<Target, Failure>,
     /// Why the node ends it, if it does.
     pub kill: Option<Kill>,
+    /// Set when its containers stop until the next boot, and the pod stays: their longest grace period.
+    pub suspend_grace_s: Option<i64>,
     /// When it began to end: its containers share one grace period.
     pub ending_since_us: Option<i64>,
     /// The node's answer, if it asks for a failover.

@@ -85,7 +85,7 @@ pub struct Plan {
 pub fn step(pod: &Pod, observed: &Observed, now_us: i64) -> Plan {
     planted_panic!("pod", pod.spec().containers().first().map_or("", |first| first.name()));
     let mut planner = Planner { progress: Progress::new(pod, observed), now_us, plan: Plan::default() };
-    if planner.progress.outcome().is_some() {
+    if planner.progress.outcome().is_some() || observed.suspend_grace_s.is_some() {
         planner.end();
     } else {
         planner.run();
@@ -102,7 +102,8 @@ pub fn is_ending(pod: &Pod, observed: &Observed) -> bool {
 /// The grace period of a pod's containers.
 pub fn grace_s(pod: &Pod, observed: &Observed) -> i64 {
     let asked = pod.metadata().deletion_grace_period_seconds().or(pod.spec().termination_grace_period_seconds());
-    let most_s = observed.kill.as_ref().and_then(|kill| kill.grace_max_s).unwrap_or(GRACE_MAX_S);
+    let most_s =
+        observed.kill.as_ref().and_then(|kill| kill.grace_max_s).or(observed.suspend_grace_s).unwrap_or(GRACE_MAX_S);
     asked.unwrap_or(0).min(most_s).clamp(0, GRACE_MAX_S)
 }
 
@@ -168,7 +169,7 @@ impl Planner<'_> {
                 self.propose(Action::PreStop(instance.id.clone()));
             }
         }
-        if first.is_none() && observed.busy.is_empty() && !observed.released {
+        if first.is_none() && observed.busy.is_empty() && !observed.released && self.progress.outcome().is_some() {
             self.propose(Action::Release);
         }
     }

@@ -129,6 +129,22 @@ fn sidecars_start_in_order_and_stop_last_in_reverse() {
 }
 
 #[test]
+fn a_suspended_pod_stops_and_runs_again_after_the_boot() {
+    let sidecar = json!({"name": "s", "restartPolicy": "Always"});
+    let mut world = World::new(json!({
+        "restartPolicy": "Always", "terminationGracePeriodSeconds": 30, "initContainers": [sidecar], "containers": [{"name": "a"}],
+    }));
+    world.settle();
+    world.observed.suspend_grace_s = Some(20);
+    assert_eq!(grace_s(Pod::of(&world.pod), &world.observed), 20);
+    assert_eq!(world.settle(), "-a0 -s0");
+    assert_eq!(world.status()["phase"], "Running");
+    world.observed.suspend_grace_s = None;
+    world.observed.sandboxes[0].ready = false;
+    assert_eq!(world.settle(), "sandbox1 +s1 +a1");
+}
+
+#[test]
 fn a_sidecars_pre_stop_hook_runs_while_the_others_end() {
     let sidecar = json!({"name": "s", "restartPolicy": "Always", "lifecycle": {"preStop": {}}});
     let mut world = World::new(

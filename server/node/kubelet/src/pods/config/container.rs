@@ -10,12 +10,12 @@ use server_pod_planner::spec::containers::Container;
 use server_pod_planner::spec::downward::Downward;
 use server_pod_planner::spec::env::{self, Environment};
 use server_pod_planner::spec::redaction;
-use server_pod_planner::sync::{Observed, Sandbox};
+use server_pod_planner::sync::{Observed, Sandbox, grace_s};
 
 use super::{container_resources, labels, sandbox, security, user_namespace};
 use crate::context::Context;
 use crate::cri::{
-    ContainerConfig, ContainerMetadata, CreateContainerRequest, Feature, Image, KeyValue, LinuxContainer,
+    ContainerConfig, ContainerMetadata, CreateContainerRequest, Feature, Image, ImageSpec, KeyValue, LinuxContainer,
     SecurityProfile, Signal,
 };
 use crate::host::files;
@@ -31,8 +31,8 @@ pub const BACKOFF_ANNOTATION: &str = "trireme.io/backoff-us";
 #[derive(Default)]
 pub struct Images {
     pub root: Image,
-    /// The id of each image volume, by the volume's name.
-    pub volumes: BTreeMap<String, String>,
+    /// The image of each image volume, by the volume's name.
+    pub volumes: BTreeMap<String, ImageSpec>,
 }
 
 pub struct NewInstance<'a> {
@@ -76,7 +76,7 @@ impl NewInstance<'_> {
         }
         let mut config = ContainerConfig {
             metadata: Some(ContainerMetadata { name: name.to_owned(), attempt }),
-            image: Some(self.images.root.id.as_str().into()),
+            image: Some(ImageSpec::new(&self.images.root.id, spec.image())),
             command: expanded(spec.command())?,
             args: expanded(spec.args())?,
             working_dir: spec.working_dir().to_owned(),
@@ -87,6 +87,9 @@ impl NewInstance<'_> {
             annotations: [
                 (IMAGE_ANNOTATION.into(), spec.image().into()),
                 (BACKOFF_ANNOTATION.into(), self.backoff_us.to_string()),
+                // The kubelet's. CRI-O gives systemd the grace period as the time that the container has to stop.
+                ("io.kubernetes.container.restartCount".into(), attempt.to_string()),
+                ("io.kubernetes.pod.terminationGracePeriod".into(), grace_s(pod, self.observed).to_string()),
             ]
             .into(),
             log_path: PodDirs::log_name(name, attempt),

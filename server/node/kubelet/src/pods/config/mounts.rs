@@ -82,11 +82,11 @@ impl NewInstance<'_> {
         let image_feature = if sub_path.is_empty() { Feature::ImageVolumes } else { Feature::ImageSubPaths };
         let Volume { mut path, read_only, relabel } = match self.images.volumes.get(name) {
             None => self.volume(name)?.clone(),
-            Some(id) if !self.context.runtime.has(image_feature) => {
-                image::mount(&self.context.flags, id, &dirs, name).await?
+            Some(spec) if !self.context.runtime.has(image_feature) => {
+                image::mount(&self.context.flags, &spec.image, &dirs, name).await?
             }
-            Some(id) => {
-                let image = Some(id.as_str().into());
+            Some(spec) => {
+                let image = Some(spec.clone());
                 return Ok(Mount {
                     container_path,
                     readonly: true,

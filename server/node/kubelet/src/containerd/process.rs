@@ -1,0 +1,28 @@
+//! Compares a running containerd with the one that this agent would start.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use rustix::process::Pid;
+
+use crate::host::program;
+
+/// Whether it runs another program than the one in `PATH`, or with other variables than the agent's.
+pub fn is_outdated(pid: Pid) -> bool {
+    let process = format!("/proc/{}", pid.as_raw_nonzero());
+    // The name of a replaced program ends in " (deleted)".
+    let Ok(running) = fs::read_link(format!("{process}/exe")) else { return false };
+    let installed = program::find("containerd").and_then(|path| path.canonicalize().ok());
+    installed.is_some_and(|path| path != running) || variables(&process) != variables("/proc/self")
+}
+
+/// The variables that containerd reads. systemd sets others that differ at every start.
+fn variables(process: &str) -> BTreeSet<String> {
+    let is_read = |entry: &&str| {
+        let name = entry.split('=').next().unwrap_or_default().to_uppercase();
+        name.ends_with("_PROXY")
+            || ["SSL_CERT_", "CONTAINERD_", "OTEL_", "GODEBUG"].iter().any(|it| name.starts_with(it))
+    };
+    let all = fs::read(format!("{process}/environ")).unwrap_or_default();
+    String::from_utf8_lossy(&all).split('\0').filter(is_read).map(str::to_owned).collect()
+}
