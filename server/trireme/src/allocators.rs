@@ -8,10 +8,11 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 
 /// The options of jemalloc, which reads them before `main`: one arena a processor instead of four, and free memory goes back to the
 /// system after two seconds, by a thread of jemalloc's. Three sizes would have slabs of one page, and bookkeeping of 3 % for them.
+/// Arenas are made when used. Without `narenas`, jemalloc prints a warning in a process that may not use every processor.
 #[expect(unsafe_code, reason = "the name under which jemalloc looks for its options")]
 #[cfg_attr(feature = "one-allocator", unsafe(export_name = "malloc_conf"))]
 #[cfg_attr(not(feature = "one-allocator"), unsafe(export_name = "_rjem_malloc_conf"))]
-static MALLOC_CONF: &[u8] = b"background_thread:true,percpu_arena:percpu,dirty_decay_ms:2000,muzzy_decay_ms:0,slab_sizes:1024-1024:8|2048-2048:8|4096-4096:8\0";
+static MALLOC_CONF: &[u8] = b"background_thread:true,percpu_arena:percpu,narenas:1024,dirty_decay_ms:2000,muzzy_decay_ms:0,slab_sizes:1024-1024:8|2048-2048:8|4096-4096:8\0";
 
 /// Makes glibc give back the blocks of a flushed memtable. Left to itself, it raises its thresholds at the first flush, and each
 /// thread keeps the most that it ever had. To be called before there are threads.
