@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import images
-from cluster import wait_for
+from cluster import LAN, wait_for
 from installation import REGISTRIES, TRACES, VIRTUAL
 from systemd_machines import SystemdMachines
 
@@ -79,6 +79,7 @@ class Install(unittest.TestCase):
         said = self.attempt("m1", f"trireme install {' '.join(wrong)} --runtime-dir=/tmp").stderr
         for part in ("No_name", "192.0.2.1", "backup-every", "172.16.0.0/12"):
             self.assertIn(part, said)
+        self.assertIn(f"{LAN} is in use", self.attempt("m1", f"trireme install --no-node --virtual-address={LAN}").stderr)
         self.assertIn("would run systemctl restart trireme-node.service", self.on("m1", f"trireme install {RUNTIME} --dry-run"))
 
     def one_command_makes_a_cluster(self):

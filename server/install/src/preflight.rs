@@ -157,7 +157,7 @@ async fn check_choices(args: &Args, installation: &Installation, errors: &mut Co
         errors.collect(checked);
     }
     if let Some(address) = args.virtual_address {
-        errors.collect(server_network::virtual_address::link_of(address));
+        errors.collect(server_network::virtual_address::check_unused(address).await);
     }
     match &args.token {
         Some(JoinToken::Master(token)) => _ = errors.collect(token.authority(&args.join).await),
