@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use api_json::json;
 use api_kube::{Client, Options};
 use api_types::View;
 use api_types::core::Node;
@@ -13,6 +14,9 @@ use crate::args::{Args, JoinToken};
 use crate::layout::{Installation, NODE_SETTINGS};
 use crate::steps::{Steps, wait_until};
 use crate::{master, runtime, settings, units};
+
+/// Add-ons find the masters' machines by this label. Its value is empty, as with kubeadm.
+const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 
 pub async fn install(steps: &Steps, args: &Args, installation: &Installation, is_upgrade: bool) -> Result<()> {
     let (tls_dir, name) = (installation.node_tls_dir(), &installation.name);
@@ -32,8 +36,7 @@ pub async fn install(steps: &Steps, args: &Args, installation: &Installation, is
         Some(text) => token.map_or_else(|| text.clone(), |token| with_token(&text, &token)),
     };
     let has_changed = steps.write(Path::new(NODE_SETTINGS), text.as_bytes(), 0o600)?;
-    let service = runtime::search_path().map(|path| format!("Environment=PATH={path}\n")).unwrap_or_default();
-    units::start(steps, units::NODE, &service, is_upgrade || has_changed)?;
+    units::start(steps, units::NODE, &runtime::unit_settings(), is_upgrade || has_changed)?;
     if steps.is_dry_run {
         return Ok(());
     }
@@ -52,7 +55,26 @@ pub async fn install(steps: &Steps, args: &Args, installation: &Installation, is
         );
         Ok(())
     };
-    wait_until(args.timeout, takes_pods).await.map_err(|error| units::with_log(units::NODE, &error))
+    wait_until(args.timeout, takes_pods).await.map_err(|error| units::with_log(units::NODE, &error))?;
+    if installation.is_master {
+        wait_until(args.timeout, async || add_labels(steps, installation).await).await.context("labelling the Node")?;
+    }
+    Ok(())
+}
+
+/// Gives a master's Node its roles, which a node may not give itself.
+async fn add_labels(steps: &Steps, installation: &Installation) -> Result<()> {
+    let client = Client::new(master::access(vec![installation.api().to_string()])?)?;
+    let path = format!("/api/v1/nodes/{}", installation.name);
+    let mut node = Node::from_json(client.get(&path).await?);
+    let chosen = installation.node_settings.get("node-labels").into_iter().flatten().flat_map(|list| list.split(','));
+    let roles = chosen.filter_map(|label| label.split_once('=')).filter(|(key, _)| key.starts_with("node-role."));
+    for (key, value) in roles.chain([(CONTROL_PLANE, "")]) {
+        if node.metadata().labels().get(key).is_none() && steps.begin(format_args!("label the Node with {key}")) {
+            node = Node::from_json(client.merge(&path, &json!({"metadata": {"labels": {key: value}}})).await?);
+        }
+    }
+    Ok(())
 }
 
 fn with_token(settings: &str, token: &str) -> String {

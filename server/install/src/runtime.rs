@@ -1,5 +1,7 @@
-//! The programs that a node needs: the machine's own, those of `--runtime-dir`, or the distribution's packages.
+//! The programs that a node needs: those of `--runtime-dir`, the machine's own, or the distribution's packages.
 
+use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -7,11 +9,13 @@ use server_kubelet::is_installed;
 
 use crate::args::Args;
 use crate::layout::{Installation, LIB};
-use crate::steps::Steps;
+use crate::steps::{Steps, output};
 
 /// Each program, and its package. Those after the first are for the agent's own containerd.
 const PROGRAMS: [(&str, &str); 4] =
     [("nft", "nftables"), ("containerd", "containerd"), ("ctr", "containerd"), ("runc", "runc")];
+/// The oldest nft with which the node's rules were loaded.
+const NFT_MIN: [u32; 3] = [0, 9, 8];
 
 /// How a package manager installs, and how it removes packages that no other needs.
 const MANAGERS: [(&[&str], &[&str]); 3] = [
@@ -30,17 +34,28 @@ pub fn search_path() -> Option<String> {
     own_dir().exists().then(|| format!("{}/bin:{system}", own_dir().display()))
 }
 
-fn missing(installation: &Installation) -> Vec<(&'static str, &'static str)> {
-    let count = if installation.node_settings.contains_key("container-runtime-endpoint") { 1 } else { PROGRAMS.len() };
-    // `su` leaves the administrator's directories out of `PATH`.
-    let places = [
-        own_dir().join("bin"),
-        "/usr/local/sbin".into(),
-        "/usr/sbin".into(),
-        "/usr/local/bin".into(),
-        "/usr/bin".into(),
-    ];
-    PROGRAMS.into_iter().take(count).filter(|(name, _)| !places.iter().any(|it| it.join(name).is_file())).collect()
+/// The lines of the node's unit for such a runtime. They change with each copy, so that the node is restarted.
+pub fn unit_settings() -> String {
+    let copied_s = fs::metadata(own_dir().join("bin")).map_or(0, |directory| directory.mtime());
+    search_path().map(|path| format!("# Copied at {copied_s}.\nEnvironment=PATH={path}\n")).unwrap_or_default()
+}
+
+/// The program that the node would run. `su` leaves the administrator's directories out of `PATH`.
+fn find(name: &str) -> Option<PathBuf> {
+    let system = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"].map(PathBuf::from);
+    [own_dir().join("bin")].into_iter().chain(system).map(|place| place.join(name)).find(|file| file.is_file())
+}
+
+impl Installation {
+    /// The programs that the node lacks, each with its package.
+    pub fn missing_programs(&self) -> Vec<(&'static str, &'static str)> {
+        let count = if self.node_settings.contains_key("container-runtime-endpoint") { 1 } else { PROGRAMS.len() };
+        let is_suse = manager().is_some_and(|(install, _)| install[0] == "zypper");
+        let missing = PROGRAMS.into_iter().take(count).filter(|(name, _)| find(name).is_none());
+        missing
+            .map(|(name, package)| (name, if is_suse && name == "ctr" { "containerd-ctr" } else { package }))
+            .collect()
+    }
 }
 
 fn manager() -> Option<(&'static [&'static str], &'static [&'static str])> {
@@ -48,7 +63,7 @@ fn manager() -> Option<(&'static [&'static str], &'static [&'static str])> {
 }
 
 pub fn check(args: &Args, installation: &Installation) -> Result<()> {
-    let mut names: Vec<&str> = missing(installation).into_iter().map(|(name, _)| name).collect();
+    let mut names: Vec<&str> = installation.missing_programs().into_iter().map(|(name, _)| name).collect();
     match &args.runtime_dir {
         Some(directory) => {
             names.retain(|name| !directory.join("bin").join(name).is_file());
@@ -56,36 +71,52 @@ pub fn check(args: &Args, installation: &Installation) -> Result<()> {
         }
         None => ensure!(names.is_empty() || manager().is_some(), "install {}, or give --runtime-dir", names.join(", ")),
     }
+    let given = args.runtime_dir.as_ref().map(|directory| directory.join("bin/nft")).filter(|file| file.is_file());
+    given.or_else(|| find("nft")).map_or(Ok(()), |nft| check_nft(&nft))
+}
+
+fn check_nft(program: &Path) -> Result<()> {
+    let said = output(&[&program.to_string_lossy(), "--version"])?;
+    let numbers = said.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse::<u32>().ok());
+    let least = NFT_MIN.map(|number| number.to_string()).join(".");
+    ensure!(numbers.ge(NFT_MIN), "{} is too old: install nft {least} or later, or give --runtime-dir", said.trim());
     Ok(())
 }
 
+/// Copies `--runtime-dir`, unless its programs are in place.
+fn copy(steps: &Steps, directory: &Path) -> Result<()> {
+    let mut programs = fs::read_dir(directory.join("bin")).into_iter().flatten().flatten();
+    if programs.all(|it| fs::read(it.path()).ok() == fs::read(own_dir().join("bin").join(it.file_name())).ok()) {
+        return Ok(());
+    }
+    let from = format!("{}/.", std::path::absolute(directory)?.display());
+    let to = own_dir().display().to_string();
+    steps.run(&["mkdir", "-p", &to])?;
+    // A running program cannot be overwritten.
+    steps.run(&["cp", "--recursive", "--preserve=mode", "--remove-destination", "--no-target-directory", &from, &to])
+}
+
 pub fn install(steps: &Steps, args: &Args, installation: &mut Installation) -> Result<()> {
-    let mut packages: Vec<&str> = missing(installation).into_iter().map(|(_, package)| package).collect();
+    if let Some(directory) = &args.runtime_dir {
+        return copy(steps, directory);
+    }
+    let mut packages: Vec<&str> = installation.missing_programs().into_iter().map(|(_, package)| package).collect();
     packages.dedup();
     if packages.is_empty() {
         return Ok(());
     }
-    if let Some(directory) = &args.runtime_dir {
-        let (from, to) = (std::path::absolute(directory)?.display().to_string(), own_dir().display().to_string());
-        steps.run(&["mkdir", "-p", &to])?;
-        return steps.run(&[
-            "cp",
-            "--recursive",
-            "--preserve=mode",
-            "--no-target-directory",
-            &format!("{from}/."),
-            &to,
-        ]);
-    }
     let (install, _) = manager().context("there is no package manager: give --runtime-dir")?;
     let line = [install, &packages].concat();
-    steps.run(&line).or_else(|error| match install[0] {
+    let installed = steps.run(&line).or_else(|error| match install[0] {
         // A new machine has no lists of packages.
         "apt-get" => steps.run(&["apt-get", "update"]).and_then(|()| steps.run(&line)),
         _ => Err(error),
-    })?;
+    });
+    // RHEL and its rebuilds have no containerd.
+    installed.with_context(|| format!("install {} in another way, or give --runtime-dir", packages.join(", ")))?;
     installation.packages.extend(packages.iter().map(|package| (*package).to_owned()));
     steps.save(installation)?;
+    find("nft").map_or(Ok(()), |nft| check_nft(&nft))?;
     // The agent runs a containerd of its own.
     if packages.contains(&"containerd") { steps.run(&["systemctl", "disable", "--now", "containerd"]) } else { Ok(()) }
 }

@@ -1,5 +1,7 @@
 //! systemd's units: those of `deploy/systemd`, and a drop-in with what an installation adds.
 
+mod proxy;
+
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -54,6 +56,9 @@ pub fn enable(steps: &Steps, unit: &str, service: &str) -> Result<bool> {
         let text = format!("[Service]\n{service}");
         has_changed |= steps.write(&drop_ins(unit).join("install.conf"), text.as_bytes(), 0o644)?;
     }
+    if unit != UPGRADE_TRIGGER {
+        has_changed |= proxy::pass_on(steps, &drop_ins(unit))?;
+    }
     let is_disabled = output(&["systemctl", "is-enabled", "--quiet", unit]).is_err();
     if is_disabled {
         steps.run(&["systemctl", "enable", "--quiet", "--no-reload", unit])?;
@@ -79,7 +84,7 @@ pub fn log(unit: &str) -> String {
 }
 
 /// The last line of [`with_log`].
-pub const ADVICE: &str = "Run this command again when that is fixed; `trireme uninstall` removes everything.";
+pub const ADVICE: &str = "Fix that and run this command again; --unset KEY takes a setting back.";
 
 /// An error with the end of a unit's log, where the reason is.
 pub fn with_log(unit: &str, error: &anyhow::Error) -> anyhow::Error {

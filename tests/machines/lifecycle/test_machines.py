@@ -1,0 +1,87 @@
+"""An installation among what machines have: firewalls, a proxy, updates, systemd's cgroups and reboots."""
+
+import json
+import os
+import re
+import shutil
+from pathlib import Path
+
+import images
+from cluster import LAN
+from installation import REGISTRIES, InstallationCase
+from node_api import container, pod
+from packages import cached, run, unpack
+
+POD_NETWORK_WORKS = "test $(trireme doctor | tee /dev/stderr | grep -cE '^ok +(DNS .* a pod|Services|pod network .*: 1)') = 3"
+CNI = "/var/lib/kubelet/cni"
+
+
+def download_firewalls(directory: Path) -> None:
+    plan = run("apt-get", "install", "--simulate", "--reinstall", "--no-install-recommends", "ufw", "firewalld")
+    directory.mkdir()
+    run("apt-get", "download", *re.findall(r"^Inst (\S+)", plan, re.MULTILINE), cwd=directory)
+
+
+class Machines(InstallationCase):
+    def test_pods_pass_ufw_and_firewalld(self) -> None:
+        self.power_on("m1", "n1")
+        self.install()
+        shutil.copytree(cached("firewalls", download_firewalls), self.machines.folder / "media/firewalls")
+        for name in ("m1", "n1"):
+            self.on(name, """for package in /media/trireme/firewalls/*; do dpkg-deb --fsys-tarfile $package | tar -xC / --keep-directory-symlink; done
+                for program in iptables ip6tables iptables-restore ip6tables-restore; do ln -sf xtables-nft-multi /usr/sbin/$program; done""")
+        self.on("m1", """cp /usr/share/ufw/ufw.conf /usr/share/ufw/iptables/*.rules /etc/ufw; sed -i s/^IPV6=yes/IPV6=no/ /etc/default/ufw
+            ufw default reject incoming; ufw allow from 172.31.0.0/24; ufw --force enable""")
+        self.on("n1", """cd /usr/share/polkit-1/actions; ln -sf *FirewallD1.server.policy* org.fedoraproject.FirewallD1.policy
+            systemctl daemon-reload; systemctl start dbus.socket firewalld; firewall-cmd --state
+            firewall-cmd --permanent --zone=trusted --add-source=172.31.0.0/24; firewall-cmd --reload""")
+        for name, reload in (("m1", "ufw reload"), ("n1", "firewall-cmd --reload")):
+            self.passes(name, POD_NETWORK_WORKS)
+            self.on(name, f"{reload}; {POD_NETWORK_WORKS}")
+        self.on("n1", f"curl --fail --max-time 5 {self.web}; trireme uninstall; ! /media/runtime/bin/nft list ruleset | grep trp")
+        self.on("m1", "trireme uninstall; ! iptables -S | grep trireme")
+
+    def test_settings_reach_the_runtime_and_survive_a_reboot(self) -> None:
+        images.build("busybox")
+        self.power_on("m1")
+        self.on("m1", "cat >/tmp/registries.yaml", REGISTRIES)
+        self.on("m1", "cd /etc/systemd/system; mkdir trireme-node.service.d; cat >trireme-node.service.d/cpus.conf", "[Service]\nCPUAffinity=0")
+        proxy = f'http://user:%24$x"@{LAN}:3128'
+        self.on("m1", f"""https_proxy='{proxy}' NO_PROXY={LAN} trireme install {self.machines.install_flags} --registries=/tmp/registries.yaml \
+            --node-setting=cgroup-driver=systemd --node-setting=node-labels=node-role.kubernetes.io/worker=,disk=ssd""")
+        for process in ("-x containerd", "-u trireme"):
+            self.assertIn(f"HTTPS_PROXY={proxy}\0", self.on("m1", f"cat /proc/$(pgrep {process})/environ"))
+        self.assertIn("control-plane,worker", self.on("m1", "kubectl get node -l disk=ssd"))
+        self.assertEqual(self.on("m1", "kubectl get node m1 -o jsonpath={.status.capacity.cpu}"), str(os.cpu_count()))
+        self.assertEqual(self.attempt("m1", "taskset -c 0 trireme --version").stderr, "")
+        self.start_pods()
+        self.containerd_restarts_only_for_a_change()
+        self.chain_a_plugin()
+        self.machines.reboot("m1")
+        self.passes("m1", "test $(grep -c started /var/lib/seen/log) = 2")
+        self.assertEqual(self.on("m1", "cat /var/lib/seen/log").split(), ["started", "hook", "TERM", "started"])
+        self.passes("m1", "kubectl exec bare -- cat /proc/sys/net/core/somaxconn | grep -x 777")
+        self.passes("m1", 'test "$(kubectl get pods -l app=web -o jsonpath={..phase})" = Running')
+
+    def start_pods(self) -> None:
+        hook = {"preStop": {"exec": {"command": ["sh", "-c", "sleep 3; echo hook >>/seen/log"]}}}
+        script = 'trap "echo TERM >>/seen/log; exit" TERM; echo started >>/seen/log; sleep 9999 & wait'
+        bare = pod("bare", container(script, lifecycle=hook, volumeMounts=[{"name": "seen", "mountPath": "/seen"}]), nodeName="m1",
+                   volumes=[{"name": "seen", "hostPath": {"path": "/var/lib/seen", "type": "DirectoryOrCreate"}}])
+        self.on("m1", "kubectl create -f -; kubectl create deployment web --image=nginx:1", json.dumps(bare))
+        self.on("m1", "kubectl rollout status deployment web --timeout=2m; kubectl wait --for=condition=Ready pod/bare --timeout=2m")
+
+    def containerd_restarts_only_for_a_change(self) -> None:
+        before = self.on("m1", "pgrep -x containerd")
+        self.assertEqual(self.on("m1", "systemctl restart trireme-node; pgrep -x containerd"), before)
+        self.on("m1", "rm /etc/systemd/system/trireme-node.service.d/proxy.env; systemctl restart trireme-node")
+        self.assertNotIn("PROXY", self.on("m1", "cat /proc/$(pgrep -nx containerd)/environ"))
+        self.on("m1", """cp -r /media/runtime /var/lib/newer; echo >>/var/lib/newer/bin/containerd; trireme install --runtime-dir=/var/lib/newer
+            cmp /var/lib/newer/bin/containerd /proc/$(pgrep -nx containerd)/exe""")
+
+    def chain_a_plugin(self) -> None:
+        plugins = cached("cni-plugins", lambda root: unpack("containernetworking-plugins", root))
+        shutil.copy(plugins / "usr/lib/cni/tuning", f"{self.machines.folder}/m1{CNI}/bin")
+        network = json.loads(self.on("m1", f"cat {CNI}/net.d/10-trireme.conflist"))
+        network["plugins"].append({"type": "tuning", "sysctl": {"net.core.somaxconn": "777"}})
+        self.on("m1", f"cd {CNI}/net.d; cat >new; mv new 10-trireme.conflist", json.dumps(network))
