@@ -8,35 +8,50 @@ pub struct Findings(Vec<Finding>);
 struct Finding {
     topic: &'static str,
     text: String,
-    /// `None` when all is well.
-    advice: Option<String>,
+    outcome: Outcome,
+}
+
+#[derive(PartialEq)]
+enum Outcome {
+    Passed,
+    Skipped,
+    Problem { advice: String },
 }
 
 impl Findings {
     pub fn problem(&mut self, topic: &'static str, text: impl Into<String>, advice: impl Into<String>) {
-        self.0.push(Finding { topic, text: text.into(), advice: Some(advice.into()) });
+        self.0.push(Finding { topic, text: text.into(), outcome: Outcome::Problem { advice: advice.into() } });
     }
 
-    /// Records that all is well with a topic, unless it has a problem.
+    /// Records why a topic, or a part of it, was not checked.
+    pub fn skip(&mut self, topic: &'static str, why: impl Into<String>) {
+        self.0.push(Finding { topic, text: why.into(), outcome: Outcome::Skipped });
+    }
+
+    /// Records that all is well with a topic, unless it has a problem or a part of it was skipped.
     pub fn otherwise(&mut self, topic: &'static str, text: impl Into<String>) {
-        if !self.0.iter().any(|it| it.topic == topic && it.advice.is_some()) {
-            self.0.push(Finding { topic, text: text.into(), advice: None });
+        if self.0.iter().all(|it| it.topic != topic || it.outcome == Outcome::Passed) {
+            self.0.push(Finding { topic, text: text.into(), outcome: Outcome::Passed });
         }
     }
 
     pub fn problems(&self) -> usize {
-        self.0.iter().filter(|it| it.advice.is_some()).count()
+        self.0.iter().filter(|it| matches!(it.outcome, Outcome::Problem { .. })).count()
     }
 }
 
 impl fmt::Display for Findings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for Finding { topic, text, advice } in &self.0 {
-            // Nodes word their own conditions, and must not steer the terminal.
-            let text = text.replace(char::is_control, " ");
-            match advice {
-                None => writeln!(f, "ok       {topic:<13}{text}")?,
-                Some(advice) => writeln!(f, "PROBLEM  {topic:<13}{text}\n{:22}To do: {advice}", "")?,
+        // Nodes word their own conditions, and must not steer the terminal.
+        let plain = |text: &str| text.replace(char::is_control, " ");
+        for Finding { topic, text, outcome } in &self.0 {
+            let text = plain(text);
+            match outcome {
+                Outcome::Passed => writeln!(f, "ok       {topic:<13}{text}")?,
+                Outcome::Skipped => writeln!(f, "skipped  {topic:<13}{text}")?,
+                Outcome::Problem { advice } => {
+                    writeln!(f, "PROBLEM  {topic:<13}{text}\n{:22}To do: {}", "", plain(advice))?
+                }
             }
         }
         Ok(())

@@ -1,12 +1,13 @@
-//! Checks of this machine: its units and its disks.
+//! Checks of this machine: its address, units, settings, programs and disks.
 
+use std::net::UdpSocket;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use trireme_install::{Installation, MASTER_UNIT, NODE_UNIT};
+use trireme_install::{ETC, Installation, MASTER_UNIT, NODE_UNIT};
 
 use super::findings::Findings;
 
@@ -17,30 +18,35 @@ const SYNCS: usize = 11;
 /// Twice the share at which a node begins to evict pods.
 const FREE_PERCENT_MIN: u64 = 10;
 
-pub fn check(installation: &Installation, findings: &mut Findings) {
-    let parts = [
-        (installation.is_master, MASTER_UNIT, installation.data_dir()),
-        (installation.is_node, NODE_UNIT, installation.root_dir()),
-    ];
-    for (_, unit, directory) in parts.into_iter().filter(|(is_installed, ..)| *is_installed) {
-        if !Command::new("systemctl").args(["is-active", "--quiet", unit]).status().is_ok_and(|it| it.success()) {
-            findings.problem(
-                "units",
-                format!("{unit} does not run"),
-                format!("`journalctl -u {unit}` says why; `trireme install` starts it"),
-            );
-        }
-        let free =
-            rustix::fs::statvfs(&directory).ok().and_then(|disk| (disk.f_bavail * 100).checked_div(disk.f_blocks));
-        if let Some(percent) = free.filter(|percent| *percent < FREE_PERCENT_MIN) {
-            findings.problem(
-                "disk space",
-                format!("{percent} % are free at {}", directory.display()),
-                "free space, or enlarge the disk",
-            );
-        }
+/// Returns whether the machine has the address of its installation.
+pub fn check_address(installation: &Installation, findings: &mut Findings) -> bool {
+    let address = installation.address;
+    let has_address = UdpSocket::bind((address, 0)).is_ok();
+    if !has_address {
+        let text = format!("this machine was installed at {address}, and no longer has that address");
+        findings.problem("address", text, "give it that address again, or run `trireme install --address NEW`");
     }
-    findings.otherwise("units", "they run");
+    has_address
+}
+
+pub fn check(installation: &Installation, findings: &mut Findings) {
+    if installation.is_master {
+        check_unit(MASTER_UNIT, findings);
+        check_settings("server", "server.yaml", findings);
+        check_space(&installation.data_dir(), findings);
+    }
+    if installation.is_node {
+        check_unit(NODE_UNIT, findings);
+        check_settings("agent", "node.yaml", findings);
+        check_space(&installation.root_dir(), findings);
+        for (program, package) in installation.missing_programs() {
+            let advice = format!("reinstall the package {package}, or run `trireme install --runtime-dir DIRECTORY`");
+            findings.problem("programs", format!("{program} is missing, so new pods do not start"), advice);
+        }
+        findings.otherwise("programs", "the node's are installed");
+    }
+    findings.otherwise("units", "they run, and start at boot");
+    findings.otherwise("settings", "their keys and values are valid");
     findings.otherwise("disk space", format!("more than {FREE_PERCENT_MIN} % are free"));
     if installation.is_master {
         match sync_time(&installation.data_dir()) {
@@ -50,8 +56,57 @@ pub fn check(installation: &Installation, findings: &mut Findings) {
                 format!("{time:.1?}, and every write waits for it"),
                 "put the master's data-dir on an SSD",
             ),
-            Err(error) => findings.problem("disk sync", format!("{error:#}"), "run this as root, and look at `dmesg`"),
+            Err(error) => {
+                findings.problem("disk sync", format!("{error:#}"), "check the free space, and look at `dmesg`")
+            }
         }
+    }
+}
+
+fn check_unit(unit: &str, findings: &mut Findings) {
+    let holds =
+        |question| Command::new("systemctl").args([question, unit]).output().is_ok_and(|it| it.status.success());
+    if !holds("is-active") {
+        let advice = format!("`journalctl -u {unit}` says why; `trireme install` starts it");
+        findings.problem("units", format!("{unit} does not run"), advice);
+    }
+    if !holds("is-enabled") {
+        findings.problem(
+            "units",
+            format!("{unit} is disabled, and will not start at boot"),
+            format!("systemctl enable {unit}"),
+        );
+    }
+}
+
+/// Asks the command's own parser. A running unit has not read the file since its start.
+fn check_settings(command: &str, file: &str, findings: &mut Findings) {
+    let flag = format!("--config={ETC}/{file}");
+    match Command::new("/proc/self/exe").args(["config", "show", command, &flag]).env_clear().output() {
+        Ok(done) if done.status.success() => {}
+        Ok(done) => {
+            // The parser quotes values, and findings go into the bundle.
+            let said = String::from_utf8_lossy(&done.stderr);
+            let is_public = |line: &&str| !line.contains("token") && !line.contains("://");
+            let faults: Vec<&str> = said.lines().filter(is_public).map(str::trim).collect();
+            let advice =
+                format!("correct the file before the unit restarts; `trireme config show {command} {flag}` checks it");
+            findings.problem("settings", format!("{file} is invalid: {}", faults.join(" ")), advice);
+        }
+        Err(error) => findings.skip("settings", error.to_string()),
+    }
+}
+
+fn check_space(directory: &Path, findings: &mut Findings) {
+    let shown = directory.display();
+    match rustix::fs::statvfs(directory).ok().and_then(|disk| (disk.f_bavail * 100).checked_div(disk.f_blocks)) {
+        Some(FREE_PERCENT_MIN..) => {}
+        Some(percent) => findings.problem(
+            "disk space",
+            format!("{percent} % are free at {shown}"),
+            "free space, or enlarge the disk",
+        ),
+        None => findings.skip("disk space", format!("{shown} cannot be read")),
     }
 }
 

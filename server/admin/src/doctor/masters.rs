@@ -1,12 +1,12 @@
 //! Checks of the masters: quorum, keys, certificates, backups, ports and clocks.
 
-use api_kube::{Client, Options};
+use api_kube::Options;
 use futures::future::join_all;
 use trireme_endpoints::monitoring::cluster::{self, ClusterReport};
 use trireme_process::clock::now_us;
 
+use super::access::{connect, get_from};
 use super::findings::Findings;
-use super::network::is_open;
 
 /// Certificates are renewed when a third of their time is left, so with a tenth the renewal has failed.
 const CERTIFICATE_PERCENT_MIN: i64 = 10;
@@ -50,7 +50,7 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
                 findings.problem(
                     "certificates",
                     text,
-                    "a master with ca.key renews its own; else run `trireme certs issue`",
+                    "a master with ca.key renews its own; else copy ca.key to it from another master",
                 );
             }
         }
@@ -71,15 +71,26 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
 /// Asks each master from this machine.
 pub async fn check_from_here(cluster: &ClusterReport, access: &Options, findings: &mut Findings) {
     let answers = join_all(cluster.members.iter().filter(|member| member.report.is_some()).map(async |member| {
-        let client = Client::new(Options { endpoints: vec![member.api_address.clone()], ..access.clone() }).ok();
         let before_ms = now_us() / 1000;
-        let report =
-            async { api_json::from_value::<ClusterReport>(super::get(&client?, cluster::PATH).await.ok()?).ok() }.await;
+        let answer = get_from(&member.api_address, access, cluster::PATH).await;
+        let report = answer.ok().and_then(|answer| api_json::from_value::<ClusterReport>(answer).ok());
+        let is_apart = report
+            .as_ref()
+            .is_some_and(|it| !it.members.is_empty() && it.members.iter().all(|it| it.id != cluster.asked));
         // The master has read its clock at some moment of the call.
         let skew_ms = report.map(|it| it.at_ms - it.at_ms.clamp(before_ms, before_ms.max(now_us() / 1000)));
-        (member, skew_ms, is_open(&member.peer_address).await)
+        (member, is_apart, skew_ms, connect(&member.peer_address).await.is_ok())
     }));
-    for (member, skew_ms, peer_is_open) in answers.await {
+    for (member, is_apart, skew_ms, peer_is_open) in answers.await {
+        if is_apart {
+            let name = &member.name;
+            let advice = format!("run `trireme doctor` on {name}, and send no clients to it meanwhile");
+            findings.problem(
+                "quorum",
+                format!("{name} has other members: it may have restarted empty, as a second cluster"),
+                advice,
+            );
+        }
         for (address, _) in
             [(&member.api_address, skew_ms.is_some()), (&member.peer_address, peer_is_open)].iter().filter(|it| !it.1)
         {
@@ -94,8 +105,8 @@ pub async fn check_from_here(cluster: &ClusterReport, access: &Options, findings
             findings.problem("clocks", text, "timedatectl set-ntp true, on both");
         }
     }
-    findings.otherwise("ports", "all masters are reached from here");
-    findings.otherwise("clocks", "the masters' agree with this machine's");
+    findings.otherwise("ports", "the running masters are reached from here");
+    findings.otherwise("clocks", "the running masters' agree with this machine's");
 }
 
 #[cfg(test)]

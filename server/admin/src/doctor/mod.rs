@@ -1,29 +1,30 @@
-//! `trireme doctor`: checks this machine and its cluster, and says what to do about each problem. It changes nothing.
+//! `trireme doctor`: checks this machine and its cluster, and says what to do about each problem. It changes no object or setting.
 
+mod access;
 mod bundle;
+mod configuration;
 mod findings;
 mod machine;
 mod masters;
 mod network;
 mod nodes;
+mod own_master;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use api_json::Value;
-use api_kube::Client;
+use api_kinds::path::items;
+use api_kube::{Client, Error, Options};
 use futures::future::LocalBoxFuture;
 use trireme_endpoints::monitoring::cluster::{self, ClusterReport};
 use trireme_install::Installation;
 use trireme_process::clock::now_us;
 use trireme_process::say;
 
+use self::access::get;
 use self::findings::Findings;
 use crate::kubeconfig::KubeconfigArgs;
-
-/// A master without a quorum lets a list wait for a minute.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 /// `trireme doctor`
 #[derive(Debug, clap::Args)]
@@ -39,20 +40,7 @@ pub struct Args {
 pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
         let (mut findings, mut reports) = (Findings::default(), Vec::new());
-        let installation = Installation::read().ok().flatten();
-        if let Some(installation) = &installation {
-            machine::check(installation, &mut findings);
-        }
-        let access =
-            args.access.options().or_else(|error| installation.as_ref().map_or(Err(error), Installation::node_access));
-        let checked = async { check_cluster(access?, installation.as_ref(), &mut findings, &mut reports).await };
-        if let Err(error) = checked.await {
-            findings.problem(
-                "cluster",
-                format!("{error:#}"),
-                "start a majority of the masters; `journalctl -u trireme-server` has their logs",
-            );
-        }
+        Box::pin(check(&args.access, &mut findings, &mut reports)).await;
         say!("{findings}");
         if let Some(path) = &args.bundle {
             bundle::write(path, &findings, &reports)?;
@@ -63,37 +51,78 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     })
 }
 
+async fn check(kubeconfig: &KubeconfigArgs, findings: &mut Findings, reports: &mut Vec<(&'static str, Value)>) {
+    let installation = match Installation::read() {
+        Ok(Some(_)) if !rustix::process::geteuid().is_root() => Err("run this as root".to_owned()),
+        Ok(found) => found.ok_or_else(|| "`trireme install` has installed nothing here".to_owned()),
+        Err(error) => Err(format!("{error:#}")),
+    };
+    let installation = installation.as_ref().inspect_err(|why| findings.skip("machine", *why)).ok();
+    if let Some(installation) = installation {
+        if !machine::check_address(installation, findings) {
+            return findings.skip("the rest", "it depends on the address");
+        }
+        machine::check(installation, findings);
+    }
+    let access = match kubeconfig.options().or_else(|error| installation.map_or(Err(error), Installation::node_access))
+    {
+        Ok(access) => access,
+        Err(error) => return findings.problem("cluster", format!("{error:#}"), access::rejoin_advice(installation)),
+    };
+    if let Err(error) = check_cluster(&access, installation, findings, reports).await {
+        access::explain(&error, &access, installation, findings).await;
+        findings.skip("the rest", "it needs the cluster");
+    }
+}
+
 async fn check_cluster(
-    access: api_kube::Options,
+    access: &Options,
     installation: Option<&Installation>,
     findings: &mut Findings,
     reports: &mut Vec<(&'static str, Value)>,
-) -> Result<()> {
+) -> Result<(), Error> {
     let client = Client::new(access.clone())?;
-    match get(&client, cluster::PATH).await {
-        Ok(answer) => {
-            reports.push(("masters.json", answer.clone()));
-            let report: ClusterReport = api_json::from_value(answer)?;
-            masters::check(&report, now_us() / 1_000_000, findings);
-            masters::check_from_here(&report, &access, findings).await;
-        }
-        // The certificate is a node's: the masters are checked on a master.
-        Err(error) if error.downcast_ref::<api_kube::Error>().is_some_and(|it| it.code() == 403) => {}
-        Err(error) => return Err(error),
+    let own_master = installation.filter(|it| it.is_master);
+    let own_node = installation.filter(|it| it.is_node);
+    let cluster = get(&client, cluster::PATH).await.and_then(|answer| {
+        reports.push(("masters.json", answer.clone()));
+        api_json::from_value::<ClusterReport>(answer).map_err(|error| Error::Malformed(error.to_string()))
+    });
+    if let Some(own) = own_master {
+        let member = cluster.iter().flat_map(|it| &it.members).find(|member| member.name == own.name);
+        own_master::check_files(member.and_then(|it| it.report.as_ref()), findings);
     }
-    let all = get(&client, "/api/v1/nodes").await?;
+    match &cluster {
+        Ok(cluster) => {
+            masters::check_from_here(cluster, access, findings).await;
+            masters::check(cluster, now_us() / 1_000_000, findings);
+        }
+        Err(error) if error.code() == 403 => findings.skip("masters", "run this on a master too"),
+        Err(error) => return Err(error.clone()),
+    }
+
+    let list = get(&client, "/api/v1/nodes").await?;
+    let all = items(&list, "items");
+    // A node may not list them.
     let leases =
         get(&client, "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases").await.unwrap_or_default();
-    let items = |list: &Value| list["items"].as_array().cloned().unwrap_or_default();
-    nodes::check(&items(&all), &items(&leases), now_us(), findings);
-    if let Some(own) = installation.filter(|it| it.is_node) {
-        let dns = get(&client, "/api/v1/namespaces/kube-system/services/kube-dns").await.unwrap_or_default();
-        network::check(&own.name, &items(&all), &dns, findings).await;
+    if let Some(own) = own_node {
+        nodes::check_own(own, all, findings);
     }
-    reports.push(("nodes.json", all));
+    nodes::check(all, items(&leases, "items"), now_us(), own_node.map(|it| it.name.as_str()), findings);
+    if let Some(own) = own_master {
+        own_master::check_origin(&client, &own.name, findings).await;
+    }
+    if let Ok(cluster) = &cluster {
+        configuration::check_binaries(&client, access, cluster, all, findings).await;
+        configuration::check_manifests(&client, cluster, findings).await;
+    }
+    configuration::check_registries(&client, findings).await;
+    if let Some(own) = own_node {
+        let dns = get(&client, "/api/v1/namespaces/kube-system/services/kube-dns").await.unwrap_or_default();
+        let api = get(&client, "/api/v1/namespaces/default/services/kubernetes").await.unwrap_or_default();
+        network::check(&own.name, all, &[dns, api], findings);
+    }
+    reports.push(("nodes.json", list));
     Ok(())
-}
-
-async fn get(client: &Client, path: &str) -> Result<Value> {
-    Ok(tokio::time::timeout(ANSWER_LIMIT, client.get(path)).await.with_context(|| format!("no answer to {path}"))??)
 }

@@ -1,108 +1,179 @@
-//! Checks of the pod network, from this node: DNS, and the path to the pods of other nodes with small and full packets.
+//! Checks from a pod's network: DNS, the API's Service, another pod, and other nodes with small and full packets.
+//!
+//! The machine's own packets take other ways through a firewall, so they prove nothing about pods. These checks block.
 
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
 use api_json::Value;
 use api_kinds::networking::cidr::{Family, IpNet, nth};
 use api_types::View;
 use api_types::core::{Node, Service};
-use futures::future::join_all;
 use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{Name, RecordType};
-use tokio::io::Interest;
-use tokio::net::{TcpStream, UdpSocket};
-use tokio::time::timeout;
+use rustix::net::{AddressFamily, SocketType, ipproto, sockopt};
+use server_network::TestPod;
 
 use super::findings::Findings;
 
-/// For an answer within a cluster. It is also the time in which a kernel sends one ICMP error to a peer.
+/// For an answer within a cluster.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
-/// A probe may be lost, or meet the limit on ICMP errors.
-const ATTEMPTS: usize = 3;
-/// The first port of traceroute, on which nothing listens.
-const CLOSED_PORT: u16 = 33434;
+/// A packet may be lost.
+const ATTEMPTS: u32 = 3;
 /// A fault of this node shows with any other; that of another node when the command runs there.
 const NODES_MAX: usize = 32;
+/// The header of an ICMP echo request.
+const ECHO_BYTES: u32 = 8;
 
-pub async fn is_open(address: &str) -> bool {
-    matches!(timeout(ANSWER_LIMIT * ATTEMPTS as u32, TcpStream::connect(address)).await, Ok(Ok(_)))
+const OPEN_INPUT: &str = "this machine's firewall drops them: accept `iifname \"trp*\"` in its input chain, \
+                          at least to ports 10053 (UDP and TCP), 10443 and 6443";
+const OPEN_FORWARD: &str = "this machine's firewall drops forwarded packets: accept `iifname \"trp*\"`, `oifname \"trp*\"` and \
+                            `ct status dnat` in its forward chain";
+
+/// `dns` and `api` are the Services `kube-dns` and `kubernetes`.
+pub fn check(own: &str, nodes: &[Value], [dns, api]: &[Value; 2], findings: &mut Findings) {
+    let address = |service| Service::of(service).spec().cluster_ip().parse::<IpAddr>().ok();
+    let Some((dns, api)) = address(dns).zip(address(api)) else {
+        return findings.skip("pod network", "the Service kube-dns or kubernetes is missing");
+    };
+    let pod = match TestPod::attach() {
+        Ok(pod) => pod,
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => {
+            match resolve(dns) {
+                Ok(()) => findings.otherwise("DNS", format!("{dns} answers this machine")),
+                Err(error) => {
+                    findings.problem("DNS", format!("{dns}: {error}"), "`journalctl -u trireme-node` says why")
+                }
+            }
+            return findings.skip("pod network", "it is another plugin's, or the node does not run");
+        }
+        Err(error) => {
+            return findings.problem(
+                "pod network",
+                format!("a new pod gets no network: {error}"),
+                "`journalctl -u trireme-node` says why",
+            );
+        }
+    };
+    match pod.enter(|| resolve(dns)) {
+        Ok(()) => findings.otherwise("DNS", format!("{dns} answers a pod")),
+        Err(error) if resolve(dns).is_ok() => {
+            findings.problem("DNS", format!("pods' queries do not reach {dns}: {error}"), OPEN_INPUT)
+        }
+        Err(error) => findings.problem("DNS", format!("{dns}: {error}"), "`journalctl -u trireme-node` says why"),
+    }
+    let neighbour = match TestPod::attach() {
+        Ok(neighbour) => neighbour,
+        Err(error) => return findings.skip("pod network", format!("a second pod gets no network: {error}")),
+    };
+    let listener = neighbour.enter(|| TcpListener::bind((neighbour.address, 0)));
+    let forwarded =
+        listener.and_then(|it| pod.enter(|| TcpStream::connect_timeout(&it.local_addr()?, ANSWER_LIMIT * ATTEMPTS)));
+    if let Err(error) = forwarded {
+        return findings.problem(
+            "pod network",
+            format!("pods reach neither each other nor Services: {error}"),
+            OPEN_FORWARD,
+        );
+    }
+    match pod.enter(|| TcpStream::connect_timeout(&(api, 443).into(), ANSWER_LIMIT * ATTEMPTS)) {
+        Ok(_) => findings.otherwise("Services", format!("a pod reaches the API at {api}")),
+        Err(error) => findings.problem(
+            "Services",
+            format!("pods' connections do not reach the API at {api}: {error}"),
+            OPEN_INPUT,
+        ),
+    }
+    if let Err(error) = pod.enter(|| check_other_nodes(own, nodes, findings)) {
+        findings.skip("pod network", format!("other nodes cannot be probed: {error}"));
+    }
 }
 
-pub async fn check(own: &str, nodes: &[Value], dns: &Value, findings: &mut Findings) {
-    if let Ok(server) = Service::of(dns).spec().cluster_ip().parse() {
-        match resolve(server).await {
-            Ok(()) => findings.otherwise("DNS", format!("{server} answers")),
-            Err(error) => {
-                findings.problem("DNS", format!("{server}: {error:#}"), "`journalctl -u trireme-node` says why")
-            }
-        }
-    }
+/// Runs in a pod's network.
+fn check_other_nodes(own: &str, nodes: &[Value], findings: &mut Findings) -> io::Result<()> {
+    // Admits root's group to ping sockets, in this namespace and for both families.
+    std::fs::write("/proc/sys/net/ipv4/ping_group_range", "0 0")?;
     let others = nodes
         .iter()
         .map(Node::of)
         .filter(|it| it.metadata().name() != own && it.status().conditions().is_true("Ready"));
     let subnets = others.filter_map(|it| Some((it.metadata().name(), it.spec().pod_cidr().parse::<IpNet>().ok()?)));
-    let probes = join_all(subnets.take(NODES_MAX).map(async |(name, subnet)| {
-        let gateway = nth(subnet.trunc(), 1);
-        (name, probe(gateway, false).await, probe(gateway, true).await)
-    }));
-    let probes = probes.await;
-    for (name, small, full) in &probes {
-        if let Err(error) = small {
-            let advice = "open UDP 8472 between the nodes, and let them send ICMP to each other";
-            findings.problem("pod network", format!("the pods of {name} are out of reach: {error}"), advice);
-        } else if full.is_err() {
-            let advice = "give all machines' links the same MTU, or set a lower pod-mtu on all nodes";
-            findings.problem(
-                "pod network",
-                format!("small packets reach the pods of {name}, and full ones do not"),
-                advice,
-            );
+    let probes: Vec<_> = std::thread::scope(|scope| {
+        let probe = |(name, subnet): (_, IpNet)| {
+            let gateway = nth(subnet.trunc(), 1);
+            scope.spawn(move || (name, ping(gateway, false).map(|()| ping(gateway, true))))
+        };
+        let threads: Vec<_> = subnets.take(NODES_MAX).map(probe).collect();
+        threads.into_iter().filter_map(|thread| thread.join().ok()).collect()
+    });
+    for (name, outcome) in &probes {
+        match outcome {
+            Ok(Ok(())) => {}
+            Ok(Err(_)) => {
+                let advice = "give all machines' links the same MTU, or set a lower pod-mtu on all nodes";
+                findings.problem(
+                    "pod network",
+                    format!("small packets reach the pods of {name}, and full ones do not"),
+                    advice,
+                );
+            }
+            Err(error) => {
+                let advice = "open UDP 8472 between the nodes, and let them answer pings";
+                findings.problem("pod network", format!("the pods of {name} are out of reach: {error}"), advice);
+            }
         }
     }
-    findings.otherwise("pod network", format!("full packets reach other nodes: {}", probes.len()));
+    findings
+        .otherwise("pod network", format!("pods reach each other; full packets reach other nodes: {}", probes.len()));
+    Ok(())
 }
 
-async fn socket_to(peer: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = UdpSocket::bind((Family::of(peer.ip()).unspecified(), 0)).await?;
-    socket.connect(peer).await?;
-    Ok(socket)
-}
-
-/// Sends a datagram to a closed port of a node's address in its pods' subnet. The refusal shows that it has arrived.
-async fn probe(address: IpAddr, is_full: bool) -> io::Result<()> {
-    let socket = socket_to((address, CLOSED_PORT).into()).await?;
-    // Less the headers of IP and UDP.
-    let payload_bytes = match address {
-        _ if !is_full => 1,
-        IpAddr::V4(_) => rustix::net::sockopt::ip_mtu(&socket)? - 28,
-        IpAddr::V6(_) => rustix::net::sockopt::ipv6_mtu(&socket)? - 48,
+/// The kernel fills in the request's identifier and checksum, and delivers only its replies.
+fn ping(address: IpAddr, is_full: bool) -> io::Result<()> {
+    let (family, protocol, echo_request) = match address {
+        IpAddr::V4(_) => (AddressFamily::INET, ipproto::ICMP, 8),
+        IpAddr::V6(_) => (AddressFamily::INET6, ipproto::ICMPV6, 128),
     };
-    for _ in 0..ATTEMPTS {
-        socket.send(&vec![0; payload_bytes as usize]).await?;
-        if timeout(ANSWER_LIMIT, socket.ready(Interest::ERROR)).await.is_ok() {
-            return socket.take_error()?.filter(|it| it.kind() != ErrorKind::ConnectionRefused).map_or(Ok(()), Err);
-        }
-    }
-    Err(ErrorKind::TimedOut.into())
+    let socket = UdpSocket::from(rustix::net::socket(family, SocketType::DGRAM, Some(protocol))?);
+    socket.connect((address, 0))?;
+    // Less the header of IP.
+    let bytes = match address {
+        _ if !is_full => ECHO_BYTES,
+        IpAddr::V4(_) => sockopt::ip_mtu(&socket)? - 20,
+        IpAddr::V6(_) => sockopt::ipv6_mtu(&socket)? - 40,
+    };
+    let mut request = vec![0; bytes as usize];
+    request[0] = echo_request;
+    exchange(&socket, &request).map(drop)
 }
 
 /// Asks for the name of the server's own address, which needs no knowledge of the cluster's domain.
-async fn resolve(server: IpAddr) -> Result<()> {
-    let (socket, mut question, mut answer) = (socket_to((server, 53).into()).await?, Message::query(), [0; 512]);
+fn resolve(server: IpAddr) -> io::Result<()> {
+    let socket = UdpSocket::bind((Family::of(server).unspecified(), 0))?;
+    socket.connect((server, 53))?;
+    let mut question = Message::query();
     question.add_query(Query::query(Name::from(server), RecordType::PTR));
+    let answer = exchange(&socket, &question.to_vec().map_err(io::Error::other)?)?;
+    if Message::from_vec(&answer).map_err(io::Error::other)?.answers.is_empty() {
+        return Err(io::Error::other("it does not know the cluster's Services"));
+    }
+    Ok(())
+}
+
+/// Sends a datagram until an answer comes, and returns the answer's beginning.
+fn exchange(socket: &UdpSocket, request: &[u8]) -> io::Result<Vec<u8>> {
+    socket.set_read_timeout(Some(ANSWER_LIMIT))?;
+    let mut answer = [0; 512];
+    let mut failure = ErrorKind::TimedOut.into();
     for _ in 0..ATTEMPTS {
-        socket.send(&question.to_vec()?).await?;
-        if let Ok(length) = timeout(ANSWER_LIMIT, socket.recv(&mut answer)).await {
-            ensure!(
-                !Message::from_vec(&answer[..length?])?.answers.is_empty(),
-                "it does not know the cluster's Services"
-            );
-            return Ok(());
+        socket.send(request)?;
+        match socket.recv(&mut answer) {
+            Ok(length) => return Ok(answer[..length].to_vec()),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+            // After an error that names a lower MTU, the next attempt passes.
+            Err(error) => failure = error,
         }
     }
-    Err(io::Error::from(ErrorKind::TimedOut).into())
+    Err(failure)
 }
