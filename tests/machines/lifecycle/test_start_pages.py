@@ -3,6 +3,7 @@
 import contextlib
 import re
 
+import images
 from cluster import TREE
 from installation import REGISTRIES, TRACES, VIRTUAL, InstallationCase
 
@@ -19,7 +20,7 @@ class StartPages(InstallationCase):
             line = f"{line} {self.machines.install_flags} {flags}"
         if line.startswith("trireme doctor"):
             # The disk's space and speed are the host's, and each emulated clock counts its own machine's instructions.
-            others = "grep ^PROBLEM /tmp/said | grep -v disk" + (" | grep -v 'the clock of'" if self.machines.slowness > 1 else "")
+            others = "grep ^PROBLEM /tmp/said | grep -v disk" + (" | grep -vE 'the clock of|is dated'" if self.machines.slowness > 1 else "")
             return self.passes(machine, f"({line}\n) | tee /tmp/said; grep -q '^ok' /tmp/said; ! {others}")
         return self.on(machine, f"cd; {line}")
 
@@ -27,6 +28,8 @@ class StartPages(InstallationCase):
         """Returns what it has printed."""
         self.untouched = {name: self.on(name, TRACES) for name in self.machines.addresses}
         self.on("m1", "mkdir -p /etc/rancher/k3s; cat >/etc/rancher/k3s/registries.yaml", REGISTRIES)
+        images.build("traefik")
+        self.on("m1", "cat >/root/ingress.yaml", (TREE / "deploy/ingress.yaml").read_text())
         said = [self.type("m1", line, flags) for line in printed("one-machine.md")]
         self.web = self.on("m1", "kubectl get service web -o jsonpath={.spec.clusterIP}")
         self.serves("m1")
