@@ -43,6 +43,10 @@ pub(super) struct Selection {
     /// The key of the one object.
     pub(super) key: Option<String>,
     user: Option<String>,
+    /// Narrows a request without a resource.
+    group: String,
+    /// Whether to list the markers that purges have left, too.
+    has_markers: bool,
 }
 
 impl Selection {
@@ -64,7 +68,10 @@ impl Selection {
             None if namespace.is_empty() => Some(format!("{prefix}{name}")),
             None => Some(format!("{prefix}{namespace}/{name}")),
         };
-        Ok(Self { namespace, prefix, key, user: parameter(query, "user").filter(|user| !user.is_empty()) })
+        let user = parameter(query, "user").filter(|user| !user.is_empty());
+        let group = if plural.is_empty() { group } else { String::new() };
+        let has_markers = parameter(query, "purged").is_some_and(|value| is_set(&value));
+        Ok(Self { namespace, prefix, key, user, group, has_markers })
     }
 
     fn scope(&self) -> Scope<'_> {
@@ -125,7 +132,10 @@ impl Selection {
             let Some(change) = next.filter(|change| change.revision <= last) else { return Ok((changes, None)) };
             after = change.revision;
             let is_by_user = self.user.as_ref().is_none_or(|user| *user == change.user);
-            if is_by_user && change.key.starts_with(self.prefix.as_bytes()) && reader.covers(&change) {
+            let is_marker = self.has_markers && change.operation == Operation::Purged;
+            let is_selected = change.key.starts_with(self.prefix.as_bytes())
+                && (self.group.is_empty() || KeyParts::of(&change.key).is_some_and(|key| key.group == self.group));
+            if is_selected && (is_marker || is_by_user && reader.covers(&change)) {
                 changes.push(change);
             }
         }
@@ -236,11 +246,15 @@ impl Items {
                 return Ok(Some(change.revision - 1));
             }
             // The floor may have risen since the change was read.
-            let Some(key) = KeyParts::of(&change.key).filter(|_| reader.covers(change)) else { continue };
+            let is_marker = change.operation == Operation::Purged && change.revision > reader.coverage().floor;
+            if !is_marker && !reader.covers(change) {
+                continue;
+            }
+            let Some(key) = KeyParts::of(&change.key) else { continue };
             // The live object has the uid too, if it is the same one. Whether a version can be decrypted, only that one tells.
             let live = reader.live().get(&change.key);
             let same = live.filter(|live| !has_objects && !live.is_sealed() && live.create_revision <= change.revision);
-            let mut version = |is_wanted: bool, revision| match is_wanted && same.is_none() {
+            let mut version = |is_wanted: bool, revision| match is_wanted && !is_marker && same.is_none() {
                 true => reader.version_at(&change.key, revision, keyring),
                 false => Ok(PastVersion::Absent),
             };
@@ -283,7 +297,8 @@ fn operation(operation: Operation) -> &'static str {
     match operation {
         Operation::Create => "create",
         Operation::Update => "update",
-        Operation::Delete | Operation::Purged => "delete",
+        Operation::Delete => "delete",
+        Operation::Purged => "purge",
     }
 }
 

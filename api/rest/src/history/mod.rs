@@ -1,6 +1,7 @@
 //! The history of objects, served: the list of changes, the API at a past moment, purges, and the leader's upkeep.
 
 mod access;
+mod budget;
 pub(crate) mod changes;
 mod moment;
 pub(crate) mod past;

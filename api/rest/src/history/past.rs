@@ -12,7 +12,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use http::StatusCode;
-use raft_state::object_history::{HistoryReader, PastVersion};
+use raft_state::object_history::{HistoryReader, Operation, PastVersion, Scope};
 use raft_state::{Entry, Keyring, Revision, Snapshot};
 
 use super::access::earlier_namespace;
@@ -47,6 +47,8 @@ struct Batch {
     read_bytes: usize,
     /// Objects that cannot be decrypted.
     unreadable: usize,
+    /// Objects whose past at this revision is purged.
+    purged: usize,
     /// The key after which more may follow.
     next: Option<Bytes>,
     is_excluded: bool,
@@ -117,6 +119,7 @@ impl<'a> Past<'a> {
         let limit = if query.limit == 0 { usize::MAX } else { query.limit };
         let (mut entries, mut after, mut unreadable) = (Vec::new(), self.after.clone(), 0);
         let (mut held, mut warnings) = (allowance::current(), Vec::new());
+        let mut purged = 0;
         loop {
             let mut batch = self.batch(&prefix, after, limit - entries.len()).await?;
             if let Some(version) = context.custom() {
@@ -127,6 +130,7 @@ impl<'a> Past<'a> {
             held.grow(batch.read_bytes / read.max(1) * batch.entries.len())?;
             entries.extend(batch.entries);
             warnings.extend(batch.is_excluded.then(|| format!("no history is kept of {}", kind.plural)));
+            purged += batch.purged;
             (after, unreadable) = (batch.next, unreadable + batch.unreadable);
             if after.is_none() || entries.len() == limit {
                 break;
@@ -134,6 +138,9 @@ impl<'a> Past<'a> {
         }
         if unreadable > 0 {
             warnings.push(format!("{unreadable} objects are left out: their key is not in secrets.key"));
+        }
+        if purged > 0 {
+            warnings.push(format!("{purged} objects may be missing: their past is purged"));
         }
         let mut metadata = api_json::json!({"resourceVersion": self.revision.to_string()});
         if let Some(after) = after {
@@ -194,7 +201,10 @@ fn read_batch(
                 batch.entries.push(entry);
             }
             PastVersion::NotDecryptable => batch.unreadable += 1,
-            PastVersion::Absent => {}
+            PastVersion::Absent => {
+                let next = reader.next_change(Scope::Key(&key), revision)?;
+                batch.purged += usize::from(next.is_some_and(|change| change.operation == Operation::Purged));
+            }
         }
         batch.next = Some(key);
     }

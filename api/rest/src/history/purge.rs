@@ -5,7 +5,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
 use raft_state::object_history::{HistoryReader, Operation, Scope, namespace_of};
-use raft_state::{Command, HistoryCommand, Revision};
+use raft_state::{HistoryCommand, Revision};
 
 use super::access::attributes;
 use super::changes::Selection;
@@ -28,16 +28,12 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
     }
     let mut purged = 0;
     loop {
-        if !(api.config.all_keep_history)() {
-            return Err(Status::unavailable("not all masters are known to be at feature level 7"));
-        }
         let of = key.clone();
         let (revisions, count) = table.read(move |reader| oldest(reader, &of)).await?;
         if count == 0 {
             return Ok(response::json(StatusCode::OK, json!({"purged": purged}).to_string(), &[]));
         }
-        let command = Command::History(HistoryCommand::Purge { key: key.clone(), revisions });
-        api.store.propose(vec![command], table.deadline).await.map_err(|error| Status::from_propose_error(&error))?;
+        table.propose(vec![HistoryCommand::Purge { key: key.clone(), revisions }]).await?;
         purged += count;
     }
 }

@@ -4,9 +4,9 @@ use std::time::Instant;
 
 use api_kinds::registry;
 use panic_boundary::{Part, contain};
-use raft_state::Snapshot;
 use raft_state::object_history::{HistoryReader, Unreadable};
 use raft_state::store::ReadLevel;
+use raft_state::{Command, HistoryCommand, Snapshot};
 
 use crate::{Api, Status};
 
@@ -34,6 +34,20 @@ impl<'a> Table<'a> {
         let deadline = Instant::now() + api.config.request_timeout;
         let live = api.store.read(ReadLevel::Linearizable, deadline).await;
         Ok(Self { api, live: live.map_err(|error| Status::from_read_error(&error, None))?, deadline })
+    }
+
+    /// With the writes that this master has applied.
+    pub(super) fn local(api: &'a Api) -> Self {
+        Self { api, live: api.store.snapshot(), deadline: Instant::now() + api.config.request_timeout }
+    }
+
+    /// Commits commands, provided that every master can read them.
+    pub(super) async fn propose(&self, commands: Vec<HistoryCommand>) -> Result<(), Status> {
+        if !(self.api.config.all_keep_history)() {
+            return Err(Status::unavailable("not all masters are known to be at feature level 7"));
+        }
+        let proposed = self.api.store.propose(commands.into_iter().map(Command::History).collect(), self.deadline);
+        proposed.await.map(drop).map_err(|error| Status::from_propose_error(&error))
     }
 
     /// Reads a history that is whole.

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use raft_state::object_history::{Change, HistoryReader};
-use raft_state::{Command, HistoryCommand};
+use raft_state::HistoryCommand;
+use raft_state::object_history::{Change, HistoryReader, Operation, Scope};
 
+use super::budget;
 use super::table::{Table, key_prefix};
 use crate::config::HistoryOptions;
 use crate::{Api, Status};
@@ -18,6 +19,8 @@ const ROUND_EVERY: Duration = Duration::from_secs(5);
 const POLL_EVERY: Duration = Duration::from_millis(20);
 /// The pause grows up to this: a long wait is one for an upgrade.
 const SLOW_POLL_EVERY: Duration = Duration::from_millis(500);
+/// A larger value of a gauge cannot be encoded.
+const GAUGE_MAX: u64 = i64::MAX.unsigned_abs();
 
 impl Api {
     /// Keeps the history within its settings, for as long as the future is polled. Every master runs it.
@@ -26,6 +29,7 @@ impl Api {
         Box::pin(async move {
             let mut status = self.store.status();
             let mut pause = POLL_EVERY;
+            let mut freed_bytes = 0;
             loop {
                 let next_round = Instant::now() + ROUND_EVERY;
                 while !(self.config.all_keep_history)() && Instant::now() < next_round {
@@ -33,7 +37,7 @@ impl Api {
                     pause = (pause + pause / 8).min(SLOW_POLL_EVERY);
                 }
                 let leads = status.borrow().leads;
-                if let Err(error) = self.tend_history(leads).await {
+                if let Err(error) = self.history_round(leads, &mut freed_bytes).await {
                     tracing::warn!("the upkeep of the history failed: {}", error.message);
                 }
                 if !(self.config.all_keep_history)() {
@@ -53,25 +57,56 @@ impl Api {
     /// # Errors
     /// When the history cannot be read, or the command finds no quorum.
     pub async fn tend_history(&self, leads: bool) -> Result<(), Status> {
+        self.history_round(leads, &mut 0).await
+    }
+
+    /// `freed_bytes` is how much of all that was ever recorded was gone when this master last measured the history.
+    async fn history_round(&self, leads: bool, freed_bytes: &mut u64) -> Result<(), Status> {
         let table = Table { api: self, live: self.store.snapshot(), deadline: Instant::now() + ROUND_EVERY };
         let (options, now_ms) = (self.config.history.clone(), self.now_us() / 1000);
         if !(self.config.all_keep_history)() {
             // A cluster that has gone back to a lower level still records changes, and has no command that drops them.
             let read = move |reader: &mut HistoryReader<'_>| match reader.is_whole() {
-                true => last_expired(reader, &options, now_ms),
+                true => last_expired(reader, options.keep, options.budget_bytes, now_ms),
                 false => Ok(None),
             };
             if let Some(change) = table.read_any(read).await? {
                 self.store.expire_history(change.revision, change.time_ms);
             }
-            return Ok(());
+            return self.measure_history(0).await.map(drop);
         }
         let command = table.read_any(move |reader| due(reader, leads.then_some(&options), now_ms)).await?;
         if let Some(command) = command.filter(|_| (self.config.all_keep_history)()) {
-            let proposed = self.store.propose(vec![Command::History(command)], table.deadline).await;
-            proposed.map_err(|error| Status::from_propose_error(&error))?;
+            table.propose(vec![command]).await?;
+        }
+        let budget = self.config.history.budget_bytes;
+        let (size, written) = self.measure_history(*freed_bytes).await?;
+        if leads && size > budget {
+            *freed_bytes = written.saturating_sub(budget::shrink(self, budget, written).await?);
+            self.measure_history(*freed_bytes).await?;
         }
         Ok(())
+    }
+
+    /// Sets the metrics. Returns an upper bound of the history's size, and the size of all that was ever recorded.
+    async fn measure_history(&self, freed_bytes: u64) -> Result<(u64, u64), Status> {
+        let metrics = self.metrics.clone();
+        let budget = self.config.history.budget_bytes;
+        let now_ms = self.now_us() / 1000;
+        let measure = move |reader: &mut HistoryReader<'_>| {
+            let written = reader.progress().bytes;
+            let mut first = if reader.is_whole() { reader.next_change(Scope::Cluster, 0)? } else { None };
+            while let Some(marker) = first.take_if(|change| change.operation == Operation::Purged) {
+                first = reader.next_change(Scope::Cluster, marker.revision)?;
+            }
+            let size = first.map_or(0, |first| written.saturating_sub(first.bytes_before.max(freed_bytes)));
+            let age_ms = reader.coverage().floor_time_ms.map_or(0, |floor_ms| now_ms.saturating_sub(floor_ms));
+            metrics.history.size_bytes.set(size.min(budget));
+            metrics.history.budget_bytes.set(if reader.coverage().is_on { budget.min(GAUGE_MAX) } else { 0 });
+            metrics.history.age_seconds.set(u64::try_from(age_ms / 1000).unwrap_or(0));
+            Ok((size, written))
+        };
+        Table::local(self).read_any(measure).await
     }
 }
 
@@ -102,15 +137,16 @@ fn due(
     if !coverage.is_on || coverage.excluded != excluded {
         return Ok(Some(HistoryCommand::Keep { time_ms: now_ms, excluded }));
     }
-    let expired = last_expired(reader, options, now_ms)?;
+    let expired = last_expired(reader, options.keep, u64::MAX, now_ms)?;
     Ok(expired.map(|change| HistoryCommand::Prune { through: change.revision, time_ms: change.time_ms }))
 }
 
 fn last_expired(
     reader: &mut HistoryReader<'_>,
-    options: &HistoryOptions,
+    keep: Duration,
+    budget_bytes: u64,
     now_ms: i64,
 ) -> Result<Option<Change>, Status> {
-    let oldest_ms = now_ms.saturating_sub(i64::try_from(options.keep.as_millis()).unwrap_or(i64::MAX));
-    Ok(reader.last_expired(oldest_ms, options.budget_bytes)?)
+    let oldest_ms = now_ms.saturating_sub(i64::try_from(keep.as_millis()).unwrap_or(i64::MAX));
+    Ok(reader.last_expired(oldest_ms, budget_bytes)?)
 }

@@ -5,6 +5,7 @@
 pub(crate) mod access;
 mod admission;
 mod collector;
+mod history;
 pub(crate) mod stage;
 pub(crate) mod watches;
 
@@ -81,6 +82,8 @@ pub struct Metrics {
     pub(crate) watches: Arc<OpenWatches>,
     pub(crate) access: AccessMetrics,
     pub(crate) admission: AdmissionMetrics,
+    /// The size and age of the history of objects.
+    pub history: history::HistoryMetrics,
     /// `None` for a store without the API.
     flow_control: Option<Arc<FlowControl>>,
 }
@@ -98,6 +101,7 @@ impl Default for Metrics {
             watches: Arc::default(),
             access: AccessMetrics::default(),
             admission: AdmissionMetrics::default(),
+            history: history::HistoryMetrics::default(),
             flow_control: None,
         }
     }
@@ -135,6 +139,7 @@ impl Metrics {
             self.access.register(registry);
             registry.register_collector(Box::new(stage::StageCollector));
             self.admission.register(registry);
+            self.history.register(registry);
             registry.register_collector(Box::new(StateCollector { store: store.clone(), flow_control }));
         }
         registry.register_collector(Box::new(WatchCollector { watches: self.watches.clone(), store }));
