@@ -89,6 +89,7 @@ pub(super) fn lines(cluster: &ClusterReport, nodes: NodeCounts) -> Vec<Line> {
     lines.extend(cluster.members.iter().map(|member| row(member, leader)));
     lines.push(Line::default());
     lines.extend(leader.and_then(|leader| Some(backups(leader.backups.as_ref()?, &leader.name))));
+    lines.extend(leader.filter(|leader| leader.history_budget_bytes > 0).map(history));
     lines.extend(manager(leader));
     lines
 }
@@ -189,6 +190,15 @@ fn backups(report: &trireme_backup::BackupReport, leader: &str) -> Line {
     if report.failing.is_empty() { line } else { line.and(format!("failing: {}", report.failing), Style::Bad) }
 }
 
+fn history(report: &MasterReport) -> Line {
+    let [size, budget] = [report.history_bytes, report.history_budget_bytes].map(|bytes| bytes.div_ceil(1 << 20));
+    let age = match report.history_age_s / 60 {
+        minutes @ 0..120 => format!("{minutes} min"),
+        minutes => format!("{} h", minutes / 60),
+    };
+    Line::of(format!("history     {size} of {budget} MiB, reaching back {age}"), Style::Plain)
+}
+
 fn manager(leader: Option<&MasterReport>) -> Vec<Line> {
     let Some((leader, now)) = leader.and_then(|leader| Some((leader, leader.manager.as_ref()?))) else {
         return vec![Line::of("no manager runs", Style::Bad)];
@@ -257,6 +267,8 @@ mod tests {
         };
         let (lag, backups) = ([(2, 12)].into(), Some(backups));
         let leader = MasterReport { leads: true, lag, manager: Some(manager), backups, revision: 400, ..report(1) };
+        let leader =
+            MasterReport { history_bytes: 3 << 20, history_budget_bytes: 2 << 30, history_age_s: 90_000, ..leader };
         let screen = screen(vec![member(1, Some(leader)), member(2, Some(report(2))), member(3, None)]);
         let check = |words: &[&str]| {
             let fits = |line: &str| words.iter().all(|word| line.contains(word));
@@ -267,6 +279,7 @@ mod tests {
         check(&["m1", "leader"]);
         check(&["m2", "follower", "12"]);
         check(&["m3", "gone: does not answer"]);
+        check(&["history", "3 of 2048 MiB", "25 h"]);
         check(&["7 fit nowhere"]);
         check(&["backups", "last at 2026-11-27T23:53:21Z, 3 kept in s3://b/", "failing: AccessDenied"]);
         check(&["deployment-controller", "2"]);

@@ -58,6 +58,12 @@ pub struct MasterReport {
     pub watches: u64,
     /// Revisions that the slowest of them lacks.
     pub watch_lag: u64,
+    /// The size of the history of objects.
+    pub history_bytes: u64,
+    /// The size at which the history drops changes; 0 when none is kept.
+    pub history_budget_bytes: u64,
+    /// How far back the history reaches.
+    pub history_age_s: u64,
     /// Objects stored, by `<resource>.<group>`; what there is none of is left out.
     pub objects: BTreeMap<String, usize>,
     /// Its manager; `None` where none runs.
