@@ -83,7 +83,16 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             let (objects, revision) = (converted.snapshot.count(b""), converted.snapshot.revision());
             say!("exported {objects} objects to {}, at revision {revision}", directory.display());
             converted.warnings.iter().for_each(|(warning, count)| say!("warning: {warning}: {count}"));
-            if encryption.is_none() {
+            if !contents.revocations.is_empty() {
+                say!("warning: kube-apiserver has no revocation, so these revoked certificates become valid again:");
+                for revocation in &contents.revocations {
+                    say!("         {} {:?}", revocation.kind.as_str(), revocation.name);
+                }
+                say!("         to keep them out, rotate the CA before the last export");
+            }
+            if encryption.is_some() {
+                say!("warning: of the resources in encryption.yaml, only Secrets are certain to be encrypted");
+            } else {
                 say!("warning: Secrets are in plain text; --encryption-provider-config encrypts them");
             }
             if !args.tls_dir.join(TOKEN_KEY).exists() {
