@@ -15,7 +15,7 @@ async function request(path, options = {}, bearer = token()) {
   let message = answer.statusText;
   try { message = (await answer.json()).message || message; } catch { /* no Status: the status line must do */ }
   if (answer.status === 403) {
-    message = `You may not see this: ${message}. An administrator can bind a role to you; or sign out, and come as somebody else.`;
+    message = `You may not see this: ${message}. Try another namespace, or ask an administrator for a role.`;
   }
   throw new ApiError(answer.status, message);
 }
@@ -23,6 +23,8 @@ async function request(path, options = {}, bearer = token()) {
 export async function get(path, accept = "application/json", signal = undefined) {
   return (await request(path, { headers: { accept }, signal })).json();
 }
+
+export const getText = async (path, signal) => (await request(path, { signal })).text();
 
 export async function post(path, body, bearer = token()) {
   const headers = { "content-type": "application/json" };
@@ -44,11 +46,12 @@ export async function signIn(bearer) {
 
 export function signOut() {
   sessionStorage.removeItem("token");
+  sessionStorage.removeItem("namespace");
   location.assign("/ui/");
 }
 
-const TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io";
-const pause = (ms) => new Promise((done) => setTimeout(done, ms));
+export const TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io";
+export const pause = (ms) => new Promise((done) => setTimeout(done, ms));
 
 async function* lines(body) {
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();

@@ -3,27 +3,28 @@
 import { signOut, signedIn, whoami } from "./api.js";
 import { h } from "./dom.js";
 import { show as cluster } from "./views-cluster.js";
+import { show as failing } from "./views-failing.js";
 import { show as history } from "./views-history.js";
 import { nodes, objects, pods, workloads } from "./views-lists.js";
 import { show as object } from "./views-object.js";
 
-const VIEWS = [["cluster", "Cluster", cluster], ["nodes", "Nodes", nodes], ["workloads", "Workloads", workloads], ["pods", "Pods", pods], ["objects", "Objects", objects], ["history", "History", history]];
+const VIEWS = [["failing", "Failing", failing], ["cluster", "Cluster", cluster], ["nodes", "Nodes", nodes], ["workloads", "Workloads", workloads], ["pods", "Pods", pods], ["objects", "Objects", objects], ["history", "History", history]];
 const main = document.getElementById("main");
 const health = document.getElementById("health");
 let current = new AbortController();
-let listed = "#/cluster";
+let listed = "#/failing";
 
 function told(text, tone) {
   health.replaceChildren(h("span", { class: `dot ${tone}` }), text);
 }
 
 async function route() {
-  const [view = "cluster", ...rest] = location.hash.replace(/^#\//, "").split("/").filter(Boolean).map(decodeURIComponent);
+  const [view = "failing", ...rest] = location.hash.replace(/^#\//, "").split("/").filter(Boolean).map(decodeURIComponent);
   current.abort();
   current = new AbortController();
   const { signal } = current;
   const known = VIEWS.find(([name]) => name === view);
-  if (view !== "o") listed = location.hash || "#/cluster";
+  if (view !== "o") listed = location.hash || "#/failing";
   for (const link of document.querySelectorAll("#nav a")) {
     if (link.hash === `#/${view}`) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
@@ -32,7 +33,7 @@ async function route() {
   main.replaceChildren();
   try {
     if (view === "o") await object(main, signal, rest);
-    else await (known ? known[2] : cluster)(main, signal, known === VIEWS[0] || !known ? told : rest);
+    else await (known ? known[2] : failing)(main, signal, view === "cluster" ? told : rest);
   } catch (error) {
     if (!signal.aborted) main.replaceChildren(h("div", { class: "note" }, error.message));
   }
@@ -73,7 +74,7 @@ function key(event) {
   }
   const act = {
     g: () => { going = true; setTimeout(() => { going = false; }, 900); },
-    "/": () => document.getElementById("filter")?.focus(),
+    "/": () => main.querySelector("input[type=search]")?.focus(),
     j: () => walk(1), k: () => walk(-1), ArrowDown: () => walk(1), ArrowUp: () => walk(-1),
     Enter: () => { const { href } = event.target.dataset; if (href) location.hash = href; },
     u: () => { location.hash = listed; },

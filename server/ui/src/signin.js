@@ -1,6 +1,9 @@
 // Tries a token, and goes on to the page with it.
 
-import { signIn } from "./api.js";
+import { signIn, signedIn } from "./api.js";
+
+// A browser sends no token when it opens an address.
+if (signedIn()) location.replace(`/ui/index.html${location.hash}`);
 
 const form = document.getElementById("signin");
 
@@ -10,7 +13,7 @@ form.addEventListener("submit", async (event) => {
   why.textContent = "";
   try {
     await signIn(document.getElementById("token").value.trim());
-    location.assign("/ui/index.html");
+    location.assign(`/ui/index.html${location.hash}`);
   } catch (error) {
     why.textContent = error.code === 401 ? "The cluster does not know this token, or it has expired." : error.message;
   }

@@ -1,12 +1,17 @@
 // The timeline of a namespace or an object: who changed what and when, with diffs, and Events in between. The latest comes first.
 
-import { get } from "./api.js";
-import { badge, clock, h } from "./dom.js";
+import { get, pause } from "./api.js";
+import { badge, h } from "./dom.js";
+import { currentNamespace, namespaceField } from "./namespace.js";
 import { toText } from "./yaml.js";
 
-const SPANS = [["Last hour", 1], ["Last day", 24], ["Last week", 168]];
-// The page holds no more entries than this.
-const MOST = 500;
+// One request reads at most this many changes.
+const PAGE = 500;
+// A page of the timeline ends after this many rows that are not folded, or this many requests.
+const ROWS = 50, REQUESTS = 30;
+// The live timeline begins again after this many new changes, so that an open tab does not grow for ever.
+const LIVE_MAX = 10000;
+const CONTROLLER = /^system:(apiserver$|kube-|node:|serviceaccount:kube-system:.*-(controller|collector|publisher|binder|provisioner|autoscaler|scheduler|cleaner|signer|finalizer)$)/;
 // Between two requests for new changes.
 const PAUSE_MS = 2000;
 // Versions whose differing parts have more lines are shown as replaced: comparing costs the square.
@@ -73,9 +78,18 @@ function verbOf({ operation, object, previous }) {
   return object?.metadata.deletionTimestamp && !wasLeaving ? "deleted" : "changed";
 }
 
-function row(time, ...content) {
-  const day = new Date(time).toLocaleDateString([], { month: "short", day: "numeric" });
-  return h("li", {}, h("time", { datetime: time }, `${day}, ${clock(Date.parse(time))}`), h("div", {}, ...content));
+// In the form that the commands take.
+const localTime = (time) => new Date(Date.parse(time) - new Date(time).getTimezoneOffset() * 60e3).toISOString().slice(0, 19).replace("T", " ");
+
+const row = (time, ...content) => h("li", {}, h("time", { datetime: time }, localTime(time)), h("div", {}, ...content));
+
+const isByController = ({ user, resource }) => resource === "events" || CONTROLLER.test(user);
+
+// The command has no text that a user chose.
+function undoCommand(item, verb) {
+  const isOfStatus = verb === "changed" && item.previous && item.object && String(linesOf(item, item.previous)) === String(linesOf(item, item.object));
+  if (item.unreadable || item.previous?.metadata.deletionTimestamp || isOfStatus) return null;
+  return h("code", { class: "undo" }, `trireme undo --revision ${item.revision}`);
 }
 
 // The row of a change; null if it shows nothing.
@@ -93,37 +107,77 @@ function entry(item, withStatus) {
     if (!lines.length) return null;
     diff = h("div", { class: "diff" }, lines.slice(0, 2 * MOST_LINES).map(([sign, line]) => h("div", { class: { "-": "old", "+": "new" }[sign] }, `${sign} ${line}`)));
   }
-  const user = item.user.replace(/^system:serviceaccount:(?=kube-system:)/, "");
-  const client = item.client && user === item.user ? `, ${item.client.split(" ")[0]}` : "";
-  return row(item.time, h("b", {}, user), " ", badge(verb, TONES[verb]), " ", h("a", { href: historyOf(item) }, `${item.resource}/${item.name}`),
-    h("span", { class: "quiet" }, ` revision ${item.revision}${client}`), diff);
+  const client = item.client && !isByController(item) ? `, ${item.client.split(" ")[0]}` : "";
+  return row(item.time, h("b", {}, item.user), " ", badge(verb, TONES[verb]), " ", h("a", { href: historyOf(item) }, `${item.resource}/${item.name}`),
+    h("span", { class: "quiet" }, ` ${item.namespace && `in ${item.namespace}, `}revision ${item.revision}${client}`), diff, undoCommand(item, verb));
 }
 
-// Reads the history into `list`, and then what is added to it, until `signal` aborts.
-async function follow(list, note, query, withStatus, signal) {
-  let since = query.since, token = "", cut = false;
-  while (!signal.aborted) {
-    try {
-      const page = await get(`/trireme/v1/history?${new URLSearchParams({ ...query, since, objects: "true", ...(token && { continue: token }) })}`, undefined, signal);
-      list.prepend(...page.items.map((item) => entry(item, withStatus)).filter(Boolean).reverse());
-      for (; list.children.length > MOST; cut = true) list.lastElementChild.remove();
-      token = page.continue;
-      if (token) continue;
-      since = String(Math.max(Number(page.revision), Number(page.items.at(-1)?.revision ?? 0)) + 1);
-      note.textContent = `${list.children.length ? "" : "No changes that you may see. "}${cut ? `These are the last ${MOST}. ` : ""}The history begins on ${new Date(page.oldest).toLocaleString([], { hour12: false })}.`;
-    } catch (error) {
-      note.textContent = error.message;
+// Adds a change at the top or the bottom. Controllers' changes join the fold at that end. Returns whether a row shows.
+function add(list, item, options, isNew) {
+  const element = entry(item, options.withStatus);
+  const put = (parent, child) => parent.insertBefore(child, isNew ? parent.firstChild : null);
+  if (!element) return false;
+  if (!options.folds || !isByController(item)) return Boolean(put(list, element));
+  const end = isNew ? list.firstChild : list.lastChild;
+  const fold = end?.matches(".folded") ? end : put(list, h("li", { class: "folded" }, h("details", {}, h("summary"), h("ol", { class: "timeline" }))));
+  const rows = fold.querySelector("ol");
+  put(rows, element);
+  fold.querySelector("summary").textContent = `Controllers and Events: ${rows.childElementCount}`;
+  return false;
+}
+
+// Fills `card` with the latest changes, and follows new ones until `signal` aborts.
+async function timeline(card, query, options, signal) {
+  const read = (range) => get(`/trireme/v1/history?${new URLSearchParams({ ...query, limit: PAGE, objects: "true", ...range })}`, undefined, signal);
+  const list = h("ol", { class: "timeline" }), note = h("span", {}, "…"), trouble = h("div", { class: "note", hidden: true });
+  const earlier = h("button", { type: "button", id: "earlier", hidden: true }, "Earlier");
+  const report = (error) => Object.assign(trouble, { textContent: error?.message, hidden: !error });
+  card.replaceChildren(trouble, list, h("p", { class: "empty" }, earlier, " ", note));
+  // The API lists the oldest first, so earlier changes are read in ranges of revisions that fit one answer.
+  let until = 0, width = PAGE;
+  const readEarlier = async () => {
+    for (let rows = 0, requests = 0; rows < ROWS && requests < REQUESTS; requests++) {
+      const since = Math.max(until - width + 1, 0);
+      const page = await read({ since, until });
+      if (page.continue && Number(page.continue) < until) { width = Math.ceil(width / 4); continue; }
+      for (const item of page.items.reverse()) rows += add(list, item, options, false);
+      if (page.items.length < PAGE / 2) width *= 2;
+      until = since - 1;
+      if (until <= Number(page.oldestRevision)) return `${list.firstChild ? "" : "No earlier changes that you may see. "}The history begins at ${localTime(page.oldest)}.`;
     }
-    await new Promise((done) => setTimeout(done, PAUSE_MS));
+    return null;
+  };
+  earlier.onclick = async () => {
+    earlier.hidden = true;
+    note.textContent = "…";
+    const end = await readEarlier().catch((error) => { report(error); });
+    note.textContent = end ?? `Read back to revision ${until + 1}.`;
+    earlier.hidden = Boolean(end);
+  };
+  let newest = null;
+  for (let count = 0; !signal.aborted;) {
+    if (count > LIVE_MAX) return timeline(card, query, options, signal);
+    try {
+      const page = await read(newest === null ? { until: 0 } : { since: newest + 1 });
+      report(null);
+      if (newest === null) { until = Number(page.revision); earlier.onclick(); }
+      newest = Number(page.continue || page.revision);
+      page.items.forEach((item) => add(list, item, options, true));
+      count += page.items.length;
+      if (page.continue) continue;
+    } catch (error) {
+      report(error);
+    }
+    await pause(PAUSE_MS);
   }
 }
 
-export async function show(main, signal, [namespace = sessionStorage.getItem("namespace") || "default", group, resource, name]) {
-  const scope = { ...(namespace !== "-" && { namespace }), ...(name && { group: group === "core" ? "" : group, resource, name }) };
-  // A field and no choice: a deleted namespace is in no list.
-  const place = h("input", { type: "search", value: namespace, list: "namespaces", "aria-label": "Namespace", id: "filter" });
-  const known = h("datalist", { id: "namespaces" });
-  const span = h("select", { "aria-label": "Time" }, SPANS.map(([title, hours]) => h("option", { value: hours, selected: name && hours === SPANS.at(-1)[1] }, title)));
+export async function show(main, signal, [named, group, resource, name]) {
+  const namespace = named === "-" ? "" : named ?? await currentNamespace();
+  if (signal.aborted) return;
+  const scope = { namespace, ...(name && { group: group === "core" ? "" : group, resource, name }) };
+  const user = h("input", { type: "search", id: "user", placeholder: "All users", "aria-label": "User" });
+  const folds = h("input", { type: "checkbox", id: "fold", checked: true });
   const status = h("input", { type: "checkbox" });
   const card = h("section", { class: "card flush" });
   let inner = new AbortController();
@@ -131,16 +185,12 @@ export async function show(main, signal, [namespace = sessionStorage.getItem("na
   const fill = () => {
     inner.abort();
     inner = new AbortController();
-    const list = h("ol", { class: "timeline" }), note = h("p", { class: "empty" }, "…");
-    card.replaceChildren(list, note);
-    follow(list, note, { ...scope, since: new Date(Date.now() - span.value * 3600e3).toISOString() }, status.checked, inner.signal);
+    timeline(card, { ...scope, user: user.value.trim() }, { withStatus: status.checked, folds: folds.checked && !user.value }, inner.signal);
   };
-  place.addEventListener("change", () => { location.hash = `#/history/${encodeURIComponent(place.value.trim() || "default")}`; });
-  for (const control of [span, status]) control.addEventListener("change", fill);
-  const title = name ? `${resource}/${name}${scope.namespace ? ` in ${namespace}` : ""}` : scope.namespace ?? "the cluster";
-  main.replaceChildren(h("h1", {}, `History of ${title}`), h("div", { class: "tools" }, name ? [] : [place, known], span, h("label", {}, status, " Changes of status")), card);
+  for (const control of [user, folds, status]) control.addEventListener("change", fill);
+  const place = name ? "" : namespaceField(namespace, signal, (next) => { location.hash = `#/history/${encodeURIComponent(next || "-")}`; });
+  const title = name ? `${resource}/${name}${namespace && ` in ${namespace}`}` : namespace || "the cluster";
+  main.replaceChildren(h("h1", {}, `History of ${title}`),
+    h("div", { class: "tools" }, place, user, h("label", {}, folds, " Fold controllers"), h("label", {}, status, " Changes of status")), card);
   fill();
-  if (name) return;
-  const namespaces = await get("/api/v1/namespaces", undefined, signal).catch(() => ({ items: [] }));
-  known.append(...namespaces.items.map((one) => h("option", { value: one.metadata.name })));
 }

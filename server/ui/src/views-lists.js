@@ -2,6 +2,7 @@
 
 import { follow, get } from "./api.js";
 import { badge, h } from "./dom.js";
+import { currentNamespace, namespaceField } from "./namespace.js";
 
 const TONES = {
   Running: "good", Ready: "good", Active: "good", Bound: "good", Complete: "good", Completed: "", Succeeded: "", Normal: "", True: "good",
@@ -29,7 +30,7 @@ function cell(column, value) {
 }
 
 export const pathOf = (r, namespace, name) =>
-  `${r.group ? `/apis/${r.group}` : "/api"}/${r.version}${namespace ? `/namespaces/${namespace}` : ""}/${r.plural}${name ? `/${name}` : ""}`;
+  `${r.group ? `/apis/${r.group}` : "/api"}/${r.version}${namespace ? `/namespaces/${encodeURIComponent(namespace)}` : ""}/${r.plural}${name ? `/${encodeURIComponent(name)}` : ""}`;
 
 export const hrefOf = (r, metadata) =>
   `#/o/${[r.group || "core", r.version, r.plural, metadata.namespace || "-", metadata.name].map(encodeURIComponent).join("/")}`;
@@ -97,7 +98,8 @@ export const EVENTS = CORE("events", "Events");
 // A page of lists with a filter and a choice of namespace.
 export async function page(main, signal, { title, resources, namespaced, hideEmpty }) {
   const filter = h("input", { type: "search", placeholder: "Filter  ( / )", "aria-label": "Filter", id: "filter" });
-  const choice = h("select", { "aria-label": "Namespace" }, h("option", { value: "" }, "All namespaces"));
+  let namespace = namespaced ? await currentNamespace() : "";
+  if (signal.aborted) return;
   const place = h("div", {});
   let cards = [], inner = new AbortController();
   signal.addEventListener("abort", () => inner.abort());
@@ -105,20 +107,14 @@ export async function page(main, signal, { title, resources, namespaced, hideEmp
     inner.abort();
     inner = new AbortController();
     cards = resources.map((resource) => list(resource, {
-      namespace: resource.cluster ? "" : choice.value, signal: inner.signal, filter: () => filter.value, hideEmpty,
+      namespace: resource.cluster ? "" : namespace, signal: inner.signal, filter: () => filter.value, hideEmpty,
     }));
     place.replaceChildren(...cards);
   };
   filter.addEventListener("input", () => cards.forEach((card) => card.redraw()));
-  choice.addEventListener("change", () => { sessionStorage.setItem("namespace", choice.value); fill(); });
-  main.replaceChildren(h("h1", {}, title), h("div", { class: "tools" }, filter, namespaced ? choice : ""), place);
-  if (namespaced) {
-    const namespaces = await get("/api/v1/namespaces", undefined, signal).catch(() => ({ items: [] }));
-    choice.append(...namespaces.items.map((one) => h("option", { value: one.metadata.name }, one.metadata.name)));
-    choice.value = sessionStorage.getItem("namespace") || "";
-    if (choice.selectedIndex < 0) choice.value = "";
-  }
-  if (!signal.aborted) fill();
+  const choice = namespaced ? namespaceField(namespace, signal, (next) => { namespace = next; fill(); }) : "";
+  main.replaceChildren(h("h1", {}, title), h("div", { class: "tools" }, filter, choice), place);
+  fill();
 }
 
 export const nodes = (main, signal) => page(main, signal, { title: "Nodes", resources: [{ ...CORE("nodes", "Nodes"), cluster: true }] });
@@ -156,5 +152,5 @@ export async function objects(main, signal, [wanted]) {
   const choice = h("select", { "aria-label": "Kind" }, all.map((r) => h("option", { value: id(r), selected: r === chosen }, r.group ? `${r.title} (${r.group})` : r.title)));
   choice.addEventListener("change", () => { location.hash = `#/objects/${choice.value}`; });
   await page(main, signal, { title: "Objects", namespaced: !chosen.cluster, resources: [chosen] });
-  main.querySelector(".tools")?.prepend(choice);
+  if (!signal.aborted) main.querySelector(".tools")?.prepend(choice);
 }

@@ -1,21 +1,67 @@
 // One object: its YAML as it changes, its events, and of a pod what the scheduler said and how its containers are.
 
-import { follow, get } from "./api.js";
+import { follow, get, getText } from "./api.js";
 import { age, badge, clock, h } from "./dom.js";
 import { historyOf } from "./views-history.js";
-import { EVENTS, list, pathOf, PODS } from "./views-lists.js";
+import { EVENTS, hrefOf, list, pathOf, PODS } from "./views-lists.js";
 import { render, toText } from "./yaml.js";
 
 const toneOf = (status) => ({ True: "good", False: "bad", Unknown: "warn" })[status] || "";
 // Of these a False is the good news.
 const INVERSE = /Pressure$|Unavailable$|^Failed$|Failure$/;
 
+// A log shows this many of its last lines, and at most this many bytes.
+const LOG_LINES = 500, LOG_BYTES = 1 << 20;
+const discovered = new Map();
+
+// An owner reference names a kind. Discovery has its resource.
+function ownerLink({ apiVersion, kind, name }, namespace) {
+  const link = h("a", {}, `${kind} ${name}`);
+  const [, group = "", version] = /^(?:([a-z0-9][a-z0-9.-]*)\/)?([a-z0-9-]+)$/.exec(apiVersion) ?? [];
+  if (!version) return link;
+  if (!discovered.has(apiVersion)) discovered.set(apiVersion, get(`/${group ? "apis" : "api"}/${apiVersion}`));
+  discovered.get(apiVersion).then(({ resources }) => {
+    const found = resources.find((one) => one.kind === kind && !one.name.includes("/"));
+    if (found) link.href = hrefOf({ group, version, plural: found.name }, { namespace: found.namespaced && namespace, name });
+  }, () => discovered.delete(apiVersion));
+  return link;
+}
+
+function logs(pod, signal) {
+  const names = [...pod.spec.containers, ...(pod.spec.initContainers || []), ...(pod.spec.ephemeralContainers || [])].map((one) => one.name);
+  const container = h("select", { "aria-label": "Container" }, names.map((name) => h("option", {}, name)));
+  const previous = h("input", { type: "checkbox" });
+  const text = h("pre", { class: "log", tabindex: "0" });
+  let latest = null;
+  const load = async () => {
+    const query = new URLSearchParams({ container: container.value, previous: previous.checked, tailLines: LOG_LINES, limitBytes: LOG_BYTES });
+    latest = query;
+    const log = await getText(`${pathOf(PODS, pod.metadata.namespace, pod.metadata.name)}/log?${query}`, signal).catch((error) => error.message);
+    if (latest !== query) return;
+    text.textContent = log || "The log is empty.";
+    text.scrollTop = text.scrollHeight;
+  };
+  if (pod.spec.nodeName) load();
+  return h("section", { class: "card" }, h("h2", {}, "Log"),
+    h("div", { class: "tools", onchange: load }, container, h("label", {}, previous, " Before the last restart"), h("button", { type: "button", onclick: load }, "Refresh")), text);
+}
+
+// `kubectl apply` and other tools repeat a Secret's values in annotations.
+function withoutValues(secret) {
+  const copy = structuredClone(secret);
+  for (const map of [copy.data, copy.metadata.annotations]) {
+    for (const key of Object.keys(map || {})) map[key] = "(hidden)";
+  }
+  return copy;
+}
+
 function facts(object) {
   const { metadata } = object;
   const labels = Object.entries(metadata.labels || {}).map(([key, value]) => [badge(`${key}=${value}`), " "]);
-  const owners = (metadata.ownerReferences || []).map((owner) => `${owner.kind} ${owner.name}`).join(", ");
-  const rows = [["Created", `${age(metadata.creationTimestamp)} ago`], ["Revision", metadata.resourceVersion], ["Labels", labels.length ? labels.flat() : null], ["Owner", owners || null]];
-  if (object.kind === "Pod") rows.push(["Phase", object.status?.phase], ["Node", object.spec.nodeName], ["Address", object.status?.podIP]);
+  const owners = (metadata.ownerReferences || []).flatMap((owner) => [ownerLink(owner, metadata.namespace), " "]);
+  const node = (name) => name && h("a", { href: hrefOf({ version: "v1", plural: "nodes" }, { name }) }, name);
+  const rows = [["Created", `${age(metadata.creationTimestamp)} ago`], ["Revision", metadata.resourceVersion], ["Labels", labels.length ? labels.flat() : null], ["Owner", owners.length ? owners : null]];
+  if (object.kind === "Pod") rows.push(["Phase", object.status?.phase], ["Node", node(object.spec.nodeName)], ["Address", object.status?.podIP]);
   if (metadata.deletionTimestamp) rows.push(["Leaving since", clock(Date.parse(metadata.deletionTimestamp))]);
   return h("dl", { class: "facts" }, rows.filter(([, value]) => value).flatMap(([key, value]) => [h("dt", {}, key), h("dd", {}, value)]));
 }
@@ -77,6 +123,9 @@ export async function show(main, signal, [group, version, plural, namespace, nam
   const head = h("div", {}), detail = h("div", {}), yaml = h("section", { class: "card flush" }), events = [];
   const copy = h("button", { type: "button" }, "Copy");
   let object = null, gone = false, trouble = null;
+  const isSecret = found.kind === "Secret" && !resource.group;
+  const reveal = h("input", { type: "checkbox", id: "reveal", onchange: () => take(object) });
+  const visible = (version) => (version && isSecret && !reveal.checked ? withoutValues(version) : version);
   const drawHead = () => head.replaceChildren(
     h("h1", {}, name), h("p", { class: "lead" }, found.kind, ns ? ` in ${ns}` : "", " · ", h("a", { href: historyOf({ group: resource.group, resource: plural, namespace: ns, name }) }, "History"), gone ? [" ", badge("deleted", "bad")] : "", trouble ? [" ", badge(trouble, "bad")] : ""));
   const drawDetail = () => detail.replaceChildren(h("div", { class: "grid" },
@@ -87,14 +136,15 @@ export async function show(main, signal, [group, version, plural, namespace, nam
     delete shown.metadata.managedFields;
     // A list's items do not name their kind.
     const whole = { apiVersion: found.apiVersion, kind: found.kind, ...shown };
-    yaml.replaceChildren(h("h2", {}, "YAML, live ", copy), render(whole, object));
-    copy.onclick = () => navigator.clipboard?.writeText(toText(whole));
+    yaml.replaceChildren(h("h2", {}, "YAML, live ", copy, isSecret ? h("label", {}, " ", reveal, " Show values") : ""), render(visible(whole), visible(object)));
+    copy.onclick = () => navigator.clipboard?.writeText(toText(visible(whole)));
     object = whole;
     drawHead();
     drawDetail();
   };
   main.replaceChildren(head, detail);
   take(found);
+  if (found.kind === "Pod") main.append(logs(found, signal));
   const owned = podsOf(found, signal);
   if (owned) main.append(owned);
   const about = { fieldSelector: `involvedObject.uid=${found.metadata.uid}` };

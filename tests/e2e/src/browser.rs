@@ -146,7 +146,8 @@ impl Browser {
     /// When it does not become so, with what the page shows.
     pub fn wait_for(&mut self, expression: &str) -> Result<()> {
         let begun = Instant::now();
-        while self.value(expression)? != true {
+        // The evaluation fails while the page navigates.
+        while !self.value(expression).is_ok_and(|value| value == true) {
             if begun.elapsed() > TIMEOUT {
                 bail!("{expression} is not true; the page shows:\n{}\n{:?}", self.text()?, self.errors);
             }

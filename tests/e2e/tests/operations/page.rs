@@ -98,17 +98,85 @@ fn by_token(page: &mut Browser, cluster: &Cluster) -> Result<()> {
     page.wait_for_text(&["does not know this token"])?;
     try_token(page, &token)?;
     page.wait_for_text(&["system:serviceaccount:default:default", "You may not see this", "forbidden"])?;
-    page.wait_for("document.getElementById('health').innerText.trim() === 'not allowed'")?;
+    // A tab that is signed in is not asked again.
+    page.open(&format!("https://{}/ui/#/cluster", cluster.api(0)))?;
+    page.wait_for("document.getElementById('health')?.innerText.trim() === 'not allowed'")?;
     save_screenshot(page, "forbidden")?;
+    as_tenant(page, cluster)?;
     page.value("document.getElementById('leave').click()")?;
     page.wait_for_text(&["those it knows"])?;
     assert_eq!(page.value("sessionStorage.getItem('token')")?, serde_json::Value::Null);
     Ok(())
 }
 
+fn enter(page: &mut Browser, id: &str, text: &str) -> Result<()> {
+    page.wait_for(&format!("document.getElementById('{id}') !== null"))?;
+    page.value(&format!(
+        "Object.assign(document.getElementById('{id}'), {{value: '{text}'}}).dispatchEvent(new Event('change'))"
+    ))
+    .map(drop)
+}
+
+fn click(page: &mut Browser, selector: &str) -> Result<()> {
+    page.wait_for(&format!("[...document.querySelectorAll('{selector}')].some((it) => !it.click())"))
+}
+
+/// A user with rights in `shop` alone.
+fn as_tenant(page: &mut Browser, cluster: &Cluster) -> Result<()> {
+    for line in [
+        "create role all --verb=* --resource=pods,pods/log,events,secrets,configmaps,deployments,replicasets",
+        "create rolebinding all --role=all --serviceaccount=default:default",
+        "create secret generic key --from-literal=password=swordfish --save-config",
+        "scale deployment/web --replicas=1",
+        "label configmap settings seen=yes --as=jane --as-group=system:masters",
+    ] {
+        let output = cluster.kubectl(&[&["-n", "shop"], &line.split(' ').collect::<Vec<_>>()[..]].concat())?;
+        anyhow::ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+    page.value("location.hash = '#/failing'")?;
+    enter(page, "namespace", "shop")?;
+    page.wait_for_text(&["Nothing is failing", "Not checked: masters, nodes"])?;
+    page.value("location.hash = '#/pods'")?;
+    page.wait_for_text(&["web-", "Running"])?;
+    click(page, "tr[data-href]")?;
+    page.wait_for("document.querySelector('.log')?.textContent.includes('simulated node')")?;
+    save_screenshot(page, "tenant-pod")?;
+    click(page, ".facts a[href*=replicasets]")?;
+    click(page, ".facts a[href*=deployments]")?;
+    page.wait_for_text(&["Deployment in shop"])?;
+
+    page.value("location.hash = '#/o/core/v1/secrets/shop/key'")?;
+    page.wait_for_text(&["password", "(hidden)"])?;
+    assert!(!page.text()?.contains("c3dvcmRmaXNo"));
+    click(page, "#reveal")?;
+    page.wait_for_text(&["c3dvcmRmaXNo"])?;
+
+    // More than a page of later changes.
+    tokio::runtime::Handle::current().block_on(async {
+        let client = cluster.client(0).await?;
+        let map = serde_json::json!({"metadata": {"generateName": "later-"}});
+        for _ in 0..11 {
+            let posts = (0..50).map(|_| client.post("/api/v1/namespaces/shop/configmaps", &map));
+            for reply in futures::future::try_join_all(posts).await? {
+                reply.success()?;
+            }
+        }
+        anyhow::Ok(())
+    })?;
+    page.value("location.hash = '#/history'")?;
+    page.wait_for_text(&["History of shop", "configmaps/later-", "Earlier"])?;
+    assert!(!page.text()?.contains("jane"));
+    click(page, "#earlier")?;
+    page.wait_for_text(&["jane"])?;
+    enter(page, "user", "jane")?;
+    page.wait_for_text(&["jane", "The history begins"])?;
+    assert_eq!(page.value("document.querySelectorAll('.timeline > li').length")?, 1);
+    Ok(())
+}
+
 fn failover(page: &mut Browser, cluster: &Cluster, address: &str, leader: usize) -> Result<()> {
     let name = |index: usize| format!("m{}", index + 1);
-    page.open(address)?;
+    page.open(&format!("{address}#/cluster"))?;
     page.wait_for_text(&["3 of 3 members answer", &format!("{} leads", name(leader)), "deployment-controller"])?;
     page.wait_for_text(&["admin"])?;
     // Some seconds of history, so that the charts show something.
@@ -160,10 +228,15 @@ fn one_pod(page: &mut Browser, cluster: &Cluster) -> Result<()> {
         r#"{"spec":{"containers":[{"name":"huge","image":"nginx","resources":{"requests":{"cpu":"999"}}}]}}"#,
     ];
     assert!(cluster.kubectl(&run)?.status.success());
+    for key in ["g", "f"] {
+        page.press(key)?;
+    }
+    page.wait_for_text(&["What is failing", "pods/huge", "Insufficient cpu"])?;
+    save_screenshot(page, "failing")?;
     for key in ["g", "p"] {
         page.press(key)?;
     }
-    page.wait_for_text(&["huge", "Pending"])?;
+    page.wait_for_text(&["huge", "Pending", "Running"])?;
     page.set_color_scheme("dark")?;
     save_screenshot(page, "pods-dark")?;
     page.set_color_scheme("light")?;
@@ -217,7 +290,9 @@ fn timeline(page: &mut Browser, cluster: &Cluster, address: &str) -> Result<()> 
     kubectl("delete secret login")?;
     page.wait_for_text(&["nginx:1.27", "nginx:1.28", "hidden and changed", "currency: USD", "deleted"])?;
     save_screenshot(page, "timeline")?;
+    page.wait_for_text(&["trireme undo --revision", "Controllers and Events"])?;
     let text = page.text()?;
+    assert!(!text.contains("deployment-controller"), "{text}");
     assert!(!text.contains("c3dvcmRmaXNo") && !text.contains("managedFields"), "{text}");
 
     kubectl(r#"patch configmap settings -p {"data":{"currency":"<img/src=x><b>bold</b>"}}"#)?;
