@@ -2,18 +2,18 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use api_json::Value;
 use api_kube::{Client, Options};
-use api_types::View;
-use api_types::meta::{APIGroupList, APIResource, APIResourceList};
+use api_types::meta::{APIGroupList, APIResourceList};
+use api_types::{View, time};
 use futures::future::{BoxFuture, join_all};
 use trireme_admin::kubeconfig::KubeconfigArgs;
-use trireme_admin::moment::Moment;
-use trireme_undo::api::{Api, Error, Request};
+use trireme_admin::moment::{Moment, local_zone};
+use trireme_undo::api::{Api, Changes, Error, Request, Resource};
 use trireme_undo::change::{Change, Key, escape};
 
-use crate::terminal::print;
+use crate::terminal::{local_time, print};
 
 /// The path of the history.
 pub const HISTORY: &str = "/trireme/v1/history";
@@ -59,31 +59,43 @@ impl Query {
     }
 }
 
-/// A resource that the API serves.
-pub struct Resource {
-    pub api_version: String,
-    pub about: APIResource,
+/// How far the history reaches.
+pub struct Extent {
+    /// The first moment that can be read, in RFC 3339.
+    pub oldest: String,
+    pub oldest_revision: u64,
+    /// The present revision.
+    pub revision: u64,
 }
 
-impl Resource {
-    /// The key of an object; without the namespace if the resource has none.
-    pub fn key(&self, namespace: &str, name: &str) -> Key {
-        Key {
-            group: self.api_version.split_once('/').map_or("", |(group, _)| group).to_owned(),
-            resource: self.about.name().to_owned(),
-            namespace: if self.about.namespaced() == Some(true) { namespace } else { "" }.to_owned(),
-            name: name.to_owned(),
+impl Extent {
+    pub fn oldest_us(&self) -> i64 {
+        time::parse(&self.oldest).unwrap_or(0)
+    }
+
+    /// Whether changes from this moment on may be missing.
+    pub fn begins_after(&self, since: Moment) -> bool {
+        match since {
+            Moment::Revision(revision) => revision <= self.oldest_revision,
+            Moment::Time(time) => time.as_microsecond() < self.oldest_us(),
         }
     }
 
-    /// Whether kubectl would take the word for it: `deploy`, `Deployment`, `deployments.apps`.
-    fn is_called(&self, word: &str) -> bool {
-        let (word, group) = word.split_once('.').unwrap_or((word, ""));
-        let about = &self.about;
-        let mut names =
-            [about.name(), about.singular_name(), about.kind()].into_iter().chain(about.short_names().iter());
-        names.any(|name| name.eq_ignore_ascii_case(word)) && (group.is_empty() || group == self.key("", "").group)
+    pub fn beginning(&self) -> String {
+        format!(
+            "history begins at {}, after revision {}",
+            local_time(self.oldest_us(), &local_zone()),
+            self.oldest_revision
+        )
     }
+}
+
+/// Whether kubectl would take the word for a resource: `deploy`, `Deployment`, `deployments.apps`.
+fn is_called(resource: &Resource, word: &str) -> bool {
+    let (word, group) = word.split_once('.').unwrap_or((word, ""));
+    let about = &resource.about;
+    let mut names = [about.name(), about.singular_name(), about.kind()].into_iter().chain(about.short_names().iter());
+    names.any(|name| name.eq_ignore_ascii_case(word)) && (group.is_empty() || group == resource.key("", "").group)
 }
 
 impl Cluster {
@@ -99,34 +111,49 @@ impl Cluster {
         })
     }
 
-    /// Calls `each` with the items of the history, the oldest first. Returns the time from which the history is whole.
-    pub async fn read_history(&self, query: &Query, each: &mut (dyn FnMut(&Value) + Send)) -> Result<String> {
+    pub async fn get(&self, path: &str) -> Result<Value, Error> {
+        self.send(path, Request::Get).await
+    }
+
+    /// Calls `each` with the items of the history, the oldest first.
+    pub async fn read_history(&self, query: &Query, each: &mut (dyn FnMut(&Value) + Send)) -> Result<Extent, Error> {
         let mut next = String::new();
         loop {
-            let page =
-                match self.client.get(&format!("{HISTORY}?objects=true&limit={PAGE}&{}{next}", query.text())).await {
-                    Err(error) if error.code() == 404 => bail!("the cluster at {} keeps no history", self.address),
-                    page => page?,
-                };
+            let page = match self
+                .get(&format!("{HISTORY}?objects=true&purged=true&limit={PAGE}&{}{next}", query.text()))
+                .await
+            {
+                Err(error) if error.code == 404 => {
+                    return Err(Error {
+                        message: format!("the cluster at {} keeps no history", self.address),
+                        ..error
+                    });
+                }
+                page => page?,
+            };
             page["items"].as_array().into_iter().flatten().for_each(&mut *each);
-            match page["continue"].as_str().filter(|token| !token.is_empty()) {
-                Some(token) => next = format!("&continue={}", escape(token)),
-                None => return Ok(page["oldest"].as_str().unwrap_or_default().to_owned()),
+            let text = |field: &str| page[field].as_str().unwrap_or_default();
+            if text("continue").is_empty() {
+                let [oldest_revision, revision] =
+                    ["oldestRevision", "revision"].map(|field| text(field).parse().unwrap_or(0));
+                return Ok(Extent { oldest: text("oldest").to_owned(), oldest_revision, revision });
             }
+            next = format!("&continue={}", escape(text("continue")));
         }
     }
 
     /// Changes, the oldest first, without those of Events.
-    pub async fn changes(&self, query: &Query) -> Result<Vec<Change>> {
+    pub async fn changes(&self, query: &Query) -> Result<(Vec<Change>, Extent), Error> {
         let mut changes = Vec::new();
-        self.read_history(query, &mut |item| changes.extend(Some(Change::read(item)).filter(|it| !it.is_event())))
+        let extent = self
+            .read_history(query, &mut |item| changes.extend(Some(Change::read(item)).filter(|it| !it.is_event())))
             .await?;
-        Ok(changes)
+        Ok((changes, extent))
     }
 
-    /// The resources in their preferred versions, the core group's first. `root` is empty, or that of a moment.
-    pub async fn resources(&self, root: &str) -> Result<Vec<Resource>> {
-        let groups = APIGroupList::from_json(self.client.get(&format!("{root}/apis")).await?);
+    /// The resources, the core group's first. `root` is empty, or that of a moment.
+    async fn discover(&self, root: &str) -> Result<Vec<Resource>, Error> {
+        let groups = APIGroupList::from_json(self.get(&format!("{root}/apis")).await?);
         let mut paths = vec![format!("{root}/api/v1")];
         for group in groups.groups().iter() {
             let versions = [group.preferred_version()].into_iter().chain(group.versions().iter());
@@ -137,40 +164,57 @@ impl Cluster {
             }
         }
         let mut resources: Vec<Resource> = Vec::new();
-        let lists: Vec<_> = paths.iter().map(|path| self.client.get(path)).collect();
+        let lists: Vec<_> = paths.iter().map(|path| self.send(path, Request::Get)).collect();
         for list in join_all(lists).await {
             let list = match list {
                 // An aggregated API that is down must not hide the others.
-                Err(error) if error.code() != 0 => continue,
+                Err(error) if error.code != 0 && !resources.is_empty() => continue,
                 list => list?,
             };
             let list = APIResourceList::of(&list);
             for about in list.resources().iter().filter(|about| !about.name().contains('/')) {
-                let resource = Resource { api_version: list.group_version().to_owned(), about: about.clone() };
-                if resources.iter().all(|known| known.key("", "") != resource.key("", "")) {
-                    resources.push(resource);
+                let resource = Resource { api_versions: vec![list.group_version().to_owned()], about: about.clone() };
+                match resources
+                    .iter_mut()
+                    .find(|known| known.about.name() == about.name() && known.key("", "") == resource.key("", ""))
+                {
+                    Some(known) => known.api_versions.extend(resource.api_versions),
+                    None => resources.push(resource),
                 }
             }
         }
         Ok(resources)
     }
 
-    /// The key and the API version of `TYPE`, `TYPE/NAME` or `TYPE NAME`. The version is empty for a type that is not served.
-    pub async fn resolve(&self, root: &str, words: &[String], namespace: &str) -> Result<(Key, String)> {
-        let (kind, name) = match words {
-            [word] => word.split_once('/').unwrap_or((word, "")),
-            [kind, name] => (kind.as_str(), name.as_str()),
-            _ => bail!("name a type, or an object as TYPE/NAME"),
+    /// The keys of `TYPE`, `TYPE/NAME...` or `TYPE NAME...`, each with its resource if that is served.
+    pub async fn resolve(&self, root: &str, words: &[String], namespace: &str) -> Result<Vec<(Key, Option<Resource>)>> {
+        const USAGE: &str = "name a type, or objects as TYPE/NAME... or TYPE NAME...";
+        let named: Vec<(&str, &str)> = match words {
+            [] => return Ok(Vec::new()),
+            [kind] if !kind.contains('/') => vec![(kind, "")],
+            [kind, names @ ..] if !kind.contains('/') => {
+                names.iter().map(|name| (kind.as_str(), name.as_str())).collect()
+            }
+            _ => words.iter().map(|word| word.split_once('/')).collect::<Option<_>>().context(USAGE)?,
         };
-        ensure!(!kind.is_empty(), "name a type, or an object as TYPE/NAME");
-        if let Some(resource) = self.resources(root).await?.into_iter().find(|resource| resource.is_called(kind)) {
-            return Ok((resource.key(namespace, name), resource.api_version));
+        // An empty name, as from an unset variable, must not stand for all objects of the type.
+        ensure!(words.iter().all(|word| !word.is_empty() && !word.ends_with('/')), "a name must not be empty");
+        let resources = self.discover(root).await?;
+        let mut keys = Vec::new();
+        for (kind, name) in named {
+            ensure!(!kind.is_empty() && !name.contains('/'), USAGE);
+            keys.push(match (resources.iter().find(|resource| is_called(resource, kind)), kind.split_once('.')) {
+                (Some(resource), _) => (resource.key(namespace, name), Some(resource.clone())),
+                // The past of custom objects outlasts their definition.
+                (None, Some((plural, group))) if group.contains('.') => {
+                    (Key { group: group.to_owned(), ..Key::core(plural, namespace, name) }, None)
+                }
+                _ => bail!(
+                    "the cluster has no resource type {kind:?}; name one whose definition is deleted as PLURAL.GROUP"
+                ),
+            });
         }
-        // The past of custom objects outlasts their definition.
-        let Some((resource, group)) = kind.split_once('.').filter(|_| root.is_empty()) else {
-            bail!("the cluster has no resource type {kind:?}; name one whose definition is deleted as PLURAL.GROUP");
-        };
-        Ok((Key { group: group.to_owned(), ..Key::core(resource, namespace, name) }, String::new()))
+        Ok(keys)
     }
 }
 
@@ -183,21 +227,35 @@ impl Api for Cluster {
                 Request::Update(object) => self.client.update(path, object).await,
                 Request::Delete(options) => self.client.delete(path, options).await,
             };
-            answer.map_err(|error| Error { code: error.code(), message: error.to_string() })
+            answer.map_err(|error| match error.code() {
+                0 => Error { code: 0, message: format!("{}: {error}", self.address) },
+                code => Error { code, message: error.to_string() },
+            })
         })
     }
 
-    fn changes_since<'a>(&'a self, key: &'a Key, revision: u64) -> BoxFuture<'a, Result<Vec<Change>>> {
-        let query = Query { key: key.clone(), since: Some(Moment::Revision(revision)), ..Query::default() };
-        Box::pin(async move { self.changes(&query).await })
-    }
-
-    fn collections<'a>(&'a self, namespace: &'a str) -> BoxFuture<'a, Result<Vec<(Key, String)>>> {
+    fn changes_since<'a>(
+        &'a self,
+        key: &'a Key,
+        user: &'a str,
+        revision: u64,
+    ) -> BoxFuture<'a, Result<Changes, Error>> {
         Box::pin(async move {
-            let resources = self.resources("").await?.into_iter().filter(|it| it.about.verbs().contains("delete"));
-            let collections = resources.map(|resource| (resource.key(namespace, ""), resource.api_version));
-            Ok(collections.filter(|(key, _)| key.namespace == namespace).collect())
+            let since = Moment::Revision(revision);
+            let query = Query { key: key.clone(), user: Some(user.to_owned()), since: Some(since), until: None };
+            let (changes, extent) = self.changes(&query).await?;
+            if extent.begins_after(since) {
+                return Err(Error {
+                    code: 410,
+                    message: format!("revision {revision} has expired: the {}", extent.beginning()),
+                });
+            }
+            Ok((changes, extent.revision))
         })
+    }
+
+    fn resources(&self) -> BoxFuture<'_, Result<Vec<Resource>, Error>> {
+        Box::pin(self.discover(""))
     }
 
     fn now(&self) -> Duration {

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use api_json::{Value, json};
+use api_kinds::selector::Selector;
+use api_types::View;
 use api_types::core::Event;
 use api_types::meta::ObjectMeta;
-use api_types::{View, time};
 use futures::future::LocalBoxFuture;
 use jiff::Timestamp;
 use trireme_admin::kubeconfig::KubeconfigArgs;
@@ -17,15 +18,15 @@ use trireme_process::clock::now_us;
 use trireme_undo::change::{Change, Key, meta, meta_mut};
 use trireme_undo::diff;
 
-use crate::cluster::{Cluster, HISTORY, Query};
-use crate::terminal::{confirm, escaped, local_time, print, print_diff};
+use crate::cluster::{Cluster, Query};
+use crate::purge;
+use crate::terminal::{escaped, local_time, print, print_diff};
 
 /// How far back the timeline of many objects goes by default: as long as Events are kept.
 const RECENT: Duration = Duration::from_hours(1);
 
 /// `trireme history`
 #[derive(Debug, clap::Args)]
-#[command(args_conflicts_with_subcommands = true)]
 pub struct Args {
     #[command(subcommand)]
     command: Option<Command>,
@@ -49,6 +50,12 @@ pub struct Args {
     /// Only this user's changes.
     #[arg(long)]
     user: Option<String>,
+    /// Only objects with these labels, before or after the change.
+    #[arg(long, short = 'l', value_parser = Selector::parse, conflicts_with = "at")]
+    selector: Option<Selector>,
+    /// Leave out Events and the changes of the cluster's own controllers.
+    #[arg(long, conflicts_with = "at")]
+    no_controllers: bool,
     /// Also changes of status.
     #[arg(long)]
     status: bool,
@@ -65,10 +72,10 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Remove an object's past for good. The object itself stays.
+    /// Permanently remove the past of objects, of their dependents and of their contents. Live objects stay.
     Purge {
-        /// The object.
-        #[arg(value_name = "TYPE/NAME", num_args = 1..=2, required = true)]
+        /// The objects.
+        #[arg(value_name = "TYPE/NAME", required = true)]
         what: Vec<String>,
         /// Do not ask.
         #[arg(long, short)]
@@ -84,30 +91,30 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
 async fn dispatch(args: &Args) -> Result<()> {
     let cluster = Cluster::connect(&args.access, concat!("trireme-history/", env!("CARGO_PKG_VERSION")))?;
     let namespace = if args.all_namespaces { "" } else { args.namespace.as_ref().unwrap_or(&cluster.namespace) };
-    match (&args.command, args.at) {
-        (Some(Command::Purge { what, yes }), _) => {
-            purge(&cluster, cluster.resolve("", what, namespace).await?.0, *yes).await
-        }
-        (None, Some(moment)) => show_past(&cluster, args, namespace, moment).await,
-        (None, None) if args.what.is_empty() => show_changes(&cluster, args, Key::core("", namespace, "")).await,
-        (None, None) => show_changes(&cluster, args, cluster.resolve("", &args.what, namespace).await?.0).await,
+    if let Some(Command::Purge { what, yes }) = &args.command {
+        let is_narrowed = args.since.or(args.until).is_some()
+            || args.user.is_some()
+            || args.selector.is_some()
+            || args.no_controllers;
+        ensure!(
+            !is_narrowed && !args.all_namespaces && args.what.is_empty(),
+            "a purge takes only objects and their namespace"
+        );
+        return purge::run(&cluster, what, namespace, *yes).await;
     }
+    let root = args.at.map(Moment::root).unwrap_or_default();
+    let mut named = cluster.resolve(&root, &args.what, namespace).await?;
+    ensure!(named.len() <= 1, "name one type or one object");
+    let (key, resource) = named.pop().unwrap_or((Key::core("", namespace, ""), None));
+    if args.at.is_none() {
+        return show_changes(&cluster, args, key).await;
+    }
+    let resource = resource.with_context(|| format!("the cluster had no resource type {} then", key.kind()))?;
+    show_past(&cluster, args, &key, &format!("{root}{}", resource.path(namespace, &key.name))).await
 }
 
-async fn purge(cluster: &Cluster, key: Key, is_agreed: bool) -> Result<()> {
-    ensure!(!key.name.is_empty(), "name one object: {}/NAME", key.kind());
-    if !is_agreed {
-        confirm(&format!("Remove the past of {key:#} at {} for good?", cluster.address))?;
-    }
-    let query = Query { key, ..Query::default() };
-    cluster.client.delete(&format!("{HISTORY}?{}", query.text()), &json!({})).await?;
-    print(&format!("the past of {:#} is removed", query.key));
-    Ok(())
-}
-
-async fn show_past(cluster: &Cluster, args: &Args, namespace: &str, moment: Moment) -> Result<()> {
-    let (key, api_version) = cluster.resolve(&moment.root(), &args.what, namespace).await?;
-    let mut found = cluster.client.get(&format!("{}{}", moment.root(), key.path(&api_version))).await?;
+async fn show_past(cluster: &Cluster, args: &Args, key: &Key, path: &str) -> Result<()> {
+    let mut found = cluster.get(path).await?;
     if args.output.value(&found) {
         return Ok(());
     }
@@ -139,20 +146,23 @@ async fn show_changes(cluster: &Cluster, args: &Args, key: Key) -> Result<()> {
     let query = Query { key, user: args.user.clone(), since, until: args.until };
     if args.output != Output::Table {
         let mut items = Vec::new();
-        let oldest = cluster.read_history(&query, &mut |item| items.push(item.clone())).await?;
-        args.output.value(&json!({"items": items, "oldest": oldest}));
+        let extent = cluster.read_history(&query, &mut |item| items.push(item.clone())).await?;
+        items.retain(|item| is_shown(&Change::read(item), args));
+        args.output.value(&json!({"items": items, "oldest": extent.oldest}));
         return Ok(());
     }
     let (mut entries, mut events) = (Vec::new(), BTreeMap::new());
+    let mut purged = 0;
     let mut take = |item: &Value| match Change::read(item) {
+        change if !is_shown(&change, args) => purged += usize::from(change.is_purge),
         change if change.is_event() => {
             let entry = event_entry(&change.object, args);
             events.extend(entry.map(|(key, entry)| (key, Entry { time_us: change.time_us, ..entry })));
         }
         change => entries.extend(change_entry(&change, args)),
     };
-    let oldest = cluster.read_history(&query, &mut take).await?;
-    if query.key.resource.is_empty() && query.user.is_none() {
+    let extent = cluster.read_history(&query, &mut take).await?;
+    if query.key.resource.is_empty() && query.user.is_none() && args.selector.is_none() && !args.no_controllers {
         // The history may leave Events out, and the user may not be allowed to list them.
         let live =
             cluster.client.get(&Key::core("events", &query.key.namespace, "").path("v1")).await.unwrap_or_default();
@@ -168,9 +178,13 @@ async fn show_changes(cluster: &Cluster, args: &Args, key: Key) -> Result<()> {
         }
     }
     let zone = local_zone();
-    let oldest = time::parse(&oldest).map(|us| format!(" The history begins at {}.", local_time(us, &zone)));
     if entries.is_empty() && events.is_empty() {
-        print(&format!("No changes that you may see.{}", oldest.unwrap_or_default()));
+        print(&format!("No changes that you may see. The {}.", extent.beginning()));
+    } else if args.since.is_some_and(|since| extent.begins_after(since)) {
+        print(&format!("The {}: earlier changes are not kept.", extent.beginning()));
+    }
+    if purged > 0 && !entries.is_empty() {
+        print(&format!("Earlier changes of {purged} objects are purged."));
     }
     // Changes stay in the order of their revisions, whatever the masters' clocks said.
     let mut events: Vec<Entry> = events.into_values().collect();
@@ -188,6 +202,15 @@ async fn show_changes(cluster: &Cluster, args: &Args, key: Key) -> Result<()> {
     Ok(())
 }
 
+fn is_shown(change: &Change, args: &Args) -> bool {
+    let versions = [&change.previous, &change.object];
+    let selects = |selector: &Selector| {
+        versions.iter().any(|it| !it.is_null() && selector.matches_json(meta(it).labels().json()))
+    };
+    let is_hidden = change.is_purge || args.no_controllers && (change.is_by_system() || change.is_event());
+    !is_hidden && args.selector.as_ref().is_none_or(selects)
+}
+
 /// `None` for a change that shows nothing.
 fn change_entry(change: &Change, args: &Args) -> Option<Entry> {
     let mut diff = Vec::new();
@@ -199,7 +222,6 @@ fn change_entry(change: &Change, args: &Args) -> Option<Entry> {
     let key = if args.all_namespaces { format!("{key:#}") } else { key.to_string() };
     let client = client.split(' ').next().filter(|it| !it.is_empty() && !change.is_by_system());
     let client = client.map(|it| format!(", {it}")).unwrap_or_default();
-    let user = user.strip_prefix("system:serviceaccount:").filter(|_| change.is_by_system()).unwrap_or(user);
     let text = format!("{user} {} {key} (revision {revision}{client})", change.verb());
     Some(Entry { time_us: change.time_us, text, diff: if args.brief { Vec::new() } else { diff } })
 }

@@ -3,5 +3,7 @@
 mod cluster;
 pub mod fork;
 pub mod history;
+mod purge;
+mod report;
 mod terminal;
 pub mod undo;

@@ -1,309 +1,317 @@
-//! Carries a plan out by ordinary requests. Each is conditional on what was read, so that a change made meanwhile is not lost.
+//! Convergence: carries out plan after plan until nothing differs. Each write is conditional on what was read.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
 use api_json::Value;
 use api_types::apiextensions::CustomResourceDefinition;
-use api_types::core::{PersistentVolume, ResourceQuota};
-use api_types::meta::{DeleteOptions, ObjectMeta, OwnerReference};
+use api_types::core::ResourceQuota;
+use api_types::meta::{DeleteOptions, ObjectMeta};
 use api_types::{View, typed};
 
-use crate::api::{Api, Request};
-use crate::change::{CLAIMS, Change, DEFINITIONS, Key, NAMESPACES, is_terminating, meta, meta_mut};
-use crate::plan::{Action, Plan, Step, is_work, scope, work_on};
-use crate::{diff, kinds};
+use crate::api::{Error, Request};
+use crate::change::{CLAIMS, DEFINITIONS, Key, NAMESPACES, STATEFUL_SETS, VOLUMES, meta, meta_mut};
+use crate::plan::{Action, Note, Plan, Step, Undo};
+use crate::target::Wanted;
+use crate::volumes::{self, Next};
+use crate::{diff, finalizers, kinds, managers, owners, status};
 
-/// Between two looks at what a controller is about to do.
+/// Between two looks at what controllers do.
 const POLL: Duration = Duration::from_millis(100);
+/// The pause grows up to this while nothing succeeds.
+const POLL_MAX: Duration = Duration::from_secs(1);
+/// How often a step is refused or changed back before the undo gives it up. Other steps may remove the cause in between.
+const ATTEMPTS: u32 = 5;
+/// How long the same finalizers may hold deletions. A quick cleanup ends within it, and a person does not wait longer for advice.
+const FINALIZER_PATIENCE: Duration = Duration::from_secs(5);
+/// A plan with more steps reports its progress after this many, and not each step.
+const PROGRESS_EVERY: usize = 100;
 
-struct Run<'a> {
-    cluster: &'a dyn Api,
-    /// For each wait.
-    timeout: Duration,
-    /// New UIDs by old ones.
-    successors: BTreeMap<String, String>,
-    /// The old UIDs of objects that are not back yet.
-    missing: BTreeSet<&'a str>,
-    /// The steps that have created an object, each with its UID.
-    created: Vec<(&'a Step, String)>,
-    /// For each part of the history, the first revision that was not read.
-    unread: BTreeMap<Key, u64>,
-    /// What people have created and changed since the plan.
-    later: Vec<Change>,
+/// What became of one step in earlier plans.
+#[derive(Default)]
+struct Attempts {
+    count: u32,
+    error: Option<Error>,
 }
 
-/// Carries out all steps that it can, and tells each outcome. Returns how many have failed.
-pub async fn apply(cluster: &dyn Api, plan: &Plan, timeout: Duration) -> usize {
-    let restored = plan.steps.iter().filter(|step| matches!(step.action, Action::Restore(_)));
-    let missing = restored.map(|step| meta(&step.object).uid()).collect();
-    let (successors, unread) = (plan.successors.clone(), plan.unread.clone());
-    let mut run = Run { cluster, timeout, successors, missing, created: Vec::new(), unread, later: Vec::new() };
-    let mut failures = 0;
-    let mut report = |step: &Step, outcome: Result<String>| match outcome {
-        Ok(said) if said.is_empty() => {}
-        Ok(said) => cluster.tell(&format!("{:#}: {said}", step.key)),
-        Err(error) => {
-            failures += 1;
-            cluster.tell(&format!("{:#}: FAILED: {error:#}", step.key));
-        }
-    };
-    let (links, steps): (Vec<&Step>, Vec<&Step>) =
-        plan.steps.iter().partition(|step| matches!(step.action, Action::Link(_)));
-    for step in steps {
-        let mut outcome = run.step(step, plan).await;
-        // Nothing can be created without its namespace, and a StatefulSet would put an empty claim in a missing one's place.
-        let stops = outcome.is_err()
-            && matches!(step.action, Action::Restore(_))
-            && [NAMESPACES, CLAIMS].iter().any(|kind| step.key.is(kind));
-        if stops {
-            outcome = outcome.context("the steps after this one need it, and are left out");
-        }
-        report(step, outcome);
-        if stops {
-            break;
-        }
-    }
-    for (step, uid) in &run.created {
-        report(step, run.complete(step, uid).await.map(|()| String::new()));
-    }
-    for step in links {
-        report(step, run.step(step, plan).await);
-    }
-    failures
+/// The outcome of one plan.
+#[derive(Default)]
+struct Round {
+    has_tried: bool,
+    has_written: bool,
+    failures: Vec<Note>,
 }
 
-fn api_version(step: &Step) -> &str {
-    step.object["apiVersion"].as_str().unwrap_or("v1")
-}
-
-fn path(step: &Step) -> String {
-    step.key.path(api_version(step))
-}
-
-impl<'a> Run<'a> {
-    async fn step(&mut self, step: &'a Step, plan: &Plan) -> Result<String> {
-        let uid = meta(&step.object).uid();
-        match &step.action {
-            Action::Delete => {
-                if let Some(why) = self.delete(step).await? {
-                    return Ok(format!("left alone: {why}"));
-                }
-                if plan.steps.iter().any(|other| other.key == step.key && other.action != Action::Delete) {
-                    self.wait(step, "it is still being deleted", &|now| now.is_none_or(|now| meta(now).uid() != uid))
-                        .await?;
-                }
-                Ok("deleted".to_owned())
-            }
-            Action::Revert(edits) => {
-                let mut kept = Vec::new();
-                self.update(step, uid, &mut |object| kept = diff::revert(object, edits)).await?;
-                Ok(if kept.is_empty() {
-                    "reverted".to_owned()
-                } else {
-                    format!("reverted, but for {}", kept.join(", "))
-                })
-            }
-            Action::Restore(body) => self.restore(step, body).await,
-            Action::Reserve => self.reserve(step).await,
-            Action::Link(owners) => {
-                self.update(step, uid, &mut |object| self.add_owners(object, owners)).await?;
-                Ok("linked to its owner".to_owned())
-            }
-        }
-    }
-
-    fn has_time(&self, begun: Duration) -> bool {
-        self.cluster.now() < begun + self.timeout
-    }
-
-    /// Waits until the step's object, or its absence, satisfies a condition.
-    async fn wait(
-        &self,
-        step: &Step,
-        otherwise: &str,
-        is_met: &(dyn Fn(Option<&Value>) -> bool + Sync),
-    ) -> Result<Option<Value>> {
-        let begun = self.cluster.now();
+impl Undo<'_> {
+    /// Writes until a plan has no step that can succeed, or none has succeeded for `timeout`. Returns the last plan; if that has no
+    /// problems, the target was read back.
+    ///
+    /// # Errors
+    /// When the cluster cannot be read.
+    pub async fn converge(&mut self, timeout: Duration) -> Result<Plan, Error> {
+        let mut attempts = BTreeMap::new();
+        let mut last_write = self.api.now();
+        let mut held = Vec::new();
+        let mut held_since = last_write;
+        let mut has_told = false;
+        let mut pause = POLL;
         loop {
-            let now = self.cluster.find(&path(step)).await?;
-            if is_met(now.as_ref()) {
-                return Ok(now);
+            let mut plan = self.plan().await?;
+            if !plan.deleting.is_empty() || !plan.held.is_empty() {
+                plan.steps.retain(|step| matches!(step.action, Action::Retain | Action::Release));
             }
-            ensure!(self.has_time(begun), "{otherwise}");
-            self.cluster.sleep(POLL).await;
+            let round = self.carry_out(&plan, &mut attempts, timeout).await;
+            let now = self.api.now();
+            if plan.held != held {
+                held.clone_from(&plan.held);
+                held_since = now;
+            }
+            let mut waits = [&plan.deleting[..], &plan.awaited].concat();
+            let is_stuck = !held.is_empty() && now - held_since >= FINALIZER_PATIENCE;
+            if !held.is_empty() {
+                waits.clone_from(&held);
+            }
+            if round.has_written {
+                last_write = now;
+                pause = POLL;
+            } else if is_stuck || now - last_write >= timeout || !round.has_tried && waits.is_empty() {
+                plan.problems.extend(round.failures.into_iter().chain(waits));
+                return Ok(plan);
+            } else if pause == POLL_MAX
+                && !has_told
+                && let Some((key, why)) = waits.first()
+            {
+                self.api.tell(&format!("Waiting for {key:#}: {why}"));
+                has_told = true;
+            }
+            self.api.sleep(pause).await;
+            pause = (pause + pause / 2).min(POLL_MAX);
         }
     }
 
-    /// Reads, changes and writes an object, again while others write it in between.
-    async fn update(&self, step: &Step, uid: &str, change: &mut (dyn FnMut(&mut Value) + Send)) -> Result<()> {
-        let begun = self.cluster.now();
-        loop {
-            let now = self.cluster.find(&path(step)).await?.filter(|now| meta(now).uid() == uid);
-            let now = now.context("it has been deleted since")?;
-            let mut changed = now.clone();
-            change(&mut changed);
-            if changed == now {
-                return Ok(());
+    async fn carry_out(
+        &mut self,
+        plan: &Plan,
+        attempts: &mut BTreeMap<(Key, Action), Attempts>,
+        timeout: Duration,
+    ) -> Round {
+        let mut round = Round::default();
+        let mut missing = plan.unsafe_claims.clone();
+        for (position, step) in plan.steps.iter().enumerate() {
+            let key = &step.key;
+            if position > 0 && position.is_multiple_of(PROGRESS_EVERY) {
+                self.api.tell(&format!("{position} of {} steps ({})", plan.steps.len(), step.action.words()[0]));
             }
-            match self.cluster.send(&path(step), Request::Update(&changed)).await {
-                Err(error) if error.code == 409 && self.has_time(begun) => {}
-                answer => return Ok(answer.map(drop)?),
+            if let Some(needed) = missing.iter().find(|needed| self.needs(step, needed)) {
+                round.failures.push((key.clone(), format!("it needs {needed} first")));
+                continue;
             }
-        }
-    }
-
-    /// Deletes an object, or says who has worked on it since the plan. Writes of controllers do not keep it.
-    async fn delete(&mut self, step: &Step) -> Result<Option<String>> {
-        let (begun, uid, scope) = (self.cluster.now(), meta(&step.object).uid(), scope(&step.key, "created"));
-        let mut resource_version = meta(&step.object).resource_version().to_owned();
-        loop {
-            // The version was read before the history, so this has all writes that the precondition lets pass.
-            let unread = self.unread.entry(scope.clone()).or_default();
-            let changes = self.cluster.changes_since(&scope, *unread).await?;
-            *unread = changes.last().map_or(*unread, |change| change.revision + 1);
-            self.later.extend(changes.into_iter().filter(|change| is_work(change) && !change.is_deletion()));
-            if let Some(why) = self.later.iter().find_map(|change| work_on(&step.key, uid, change)) {
-                return Ok(Some(why));
-            }
-            let options = typed!(DeleteOptions {
-                preconditions: { uid, resource_version },
-                propagation_policy: "Background",
-            });
-            match self.cluster.send(&path(step), Request::Delete(options.json())).await {
-                Err(error) if error.code == 409 && self.has_time(begun) => {}
-                Err(error) if error.code != 404 => bail!(error),
-                _ => return Ok(None),
-            }
-            let now = self.cluster.find(&path(step)).await?.filter(|now| meta(now).uid() == uid);
-            let Some(now) = now else { return Ok(None) };
-            resource_version = meta(&now).resource_version().to_owned();
-        }
-    }
-
-    /// Adds those of `owners` that exist, under the UIDs that they have now.
-    fn add_owners(&self, object: &mut Value, owners: &[OwnerReference]) {
-        for owner in owners.iter().filter(|owner| !self.missing.contains(owner.uid())) {
-            let mut owner = owner.clone();
-            if let Some(uid) = self.successors.get(owner.uid()) {
-                owner.set_uid(uid);
-            }
-            // A controller may have adopted the object.
-            let clashes = |known: &OwnerReference| {
-                known.uid() == owner.uid() || known.controller() == Some(true) && owner.controller() == Some(true)
-            };
-            if !meta(object).owner_references().iter().any(clashes) {
-                meta_mut(object).owner_references_mut().push(owner);
-            }
-        }
-    }
-
-    async fn restore(&mut self, step: &'a Step, body: &Value) -> Result<String> {
-        let (old, mut body) = (meta(&step.object), body.clone());
-        self.add_owners(&mut body, old.owner_references().as_slice());
-        let (client, collection) = (self.cluster, step.key.collection(api_version(step)));
-        let (mut answer, mut said) = (client.send(&collection, Request::Create(&body)).await, "restored".to_owned());
-        if step.key.is("services") && answer.as_ref().is_err_and(|error| error.code == 422) {
-            for (service, loss) in kinds::service_fallbacks(&body) {
-                if let Ok(created) = client.send(&collection, Request::Create(&service)).await {
-                    (answer, said) = (Ok(created), format!("restored {loss}"));
-                    break;
-                }
-            }
-        }
-        let uid = match answer {
-            Err(error) if error.code == 409 => {
-                let Some(other) = self.cluster.find(&path(step)).await? else { bail!(error) };
-                let uid = meta(&other).uid().to_owned();
-                let is_same =
-                    diff::lines(&step.key, &kinds::fresh(&step.key, &other), &kinds::fresh(&step.key, &body), false)
-                        .is_empty();
-                // A controller creates this account as soon as the namespace is back.
-                if step.key.is("serviceaccounts") && step.key.name == "default" {
-                    let edit = diff::Edit { before: body, after: other };
-                    self.update(step, &uid, &mut |object| drop(diff::revert(object, std::slice::from_ref(&edit))))
-                        .await?;
-                } else if !is_same {
-                    ensure!(!is_terminating(&other), "another object of its name is being deleted");
-                    self.missing.remove(old.uid());
-                    self.successors.insert(old.uid().to_owned(), uid);
-                    return Ok("left alone: another object has its name now".to_owned());
-                }
-                uid
-            }
-            answer => meta(&answer?).uid().to_owned(),
-        };
-        self.missing.remove(old.uid());
-        self.successors.insert(old.uid().to_owned(), uid.clone());
-        self.created.push((step, uid));
-        // The API refuses custom objects, and objects under a quota, until a controller has seen these two.
-        if step.key.is(DEFINITIONS) {
-            let is_served =
-                |now: &Value| CustomResourceDefinition::of(now).status().conditions().is_true("Established");
-            self.wait(step, "it is not established", &|now| now.is_some_and(is_served)).await?;
-        } else if step.key.is("resourcequotas") {
-            let has_status = |now: &Value| {
-                ResourceQuota::of(now).status().hard().len() == ResourceQuota::of(now).spec().hard().len()
-            };
-            self.wait(step, "its usage is not counted", &|now| now.is_some_and(has_status)).await?;
-        }
-        Ok(said)
-    }
-
-    /// Gives a restored object its owners, and its field managers, without which the next server-side apply would conflict.
-    async fn complete(&self, step: &Step, uid: &str) -> Result<()> {
-        let old = meta(&step.object);
-        let mut change = |object: &mut Value| {
-            self.add_owners(object, old.owner_references().as_slice());
-            if old.managed_fields().iter().any(|entry| entry.subresource() != "status") {
-                let now = meta(object).managed_fields().clone();
-                meta_mut(object).remove(ObjectMeta::MANAGED_FIELDS);
-                let of_status = now.iter().filter(|entry| entry.subresource() == "status");
-                for entry in
-                    old.managed_fields().iter().filter(|entry| entry.subresource() != "status").chain(of_status)
-                {
-                    meta_mut(object).managed_fields_mut().push(entry);
-                }
-            }
-        };
-        match self.update(step, uid, &mut change).await {
-            // Who may create and not update has the object back all the same.
-            Err(_) if old.owner_references().is_empty() => Ok(()),
-            outcome => outcome.context("linking it to its owner"),
-        }
-    }
-
-    /// Makes a claim's volume exist and wait for the claim. The provisioner may be deleting it at this moment.
-    async fn reserve(&self, step: &Step) -> Result<String> {
-        let (client, old) = (self.cluster, PersistentVolume::of(&step.object).spec().claim_ref());
-        let begun = self.cluster.now();
-        loop {
-            let answer =
-                match self.wait(step, "it is still being deleted", &|now| !now.is_some_and(is_terminating)).await? {
-                    None => {
-                        client
-                            .send(&step.key.collection("v1"), Request::Create(&kinds::fresh(&step.key, &step.object)))
-                            .await
+            let earlier = attempts.entry((key.clone(), step.action)).or_default();
+            if earlier.count < ATTEMPTS {
+                round.has_tried = true;
+                let error = Box::pin(self.write(step, timeout)).await.err();
+                let is_new = earlier.count == 0 && earlier.error.is_none();
+                match &error {
+                    Some(error) if is_new && error.code != 409 => {
+                        self.api.tell(&format!("{key:#}: FAILED, trying again: {error}"))
                     }
-                    Some(mut volume) => {
-                        let claim = PersistentVolume::of(&volume).spec().claim_ref();
-                        let is_ours = (claim.namespace(), claim.name()) == (old.namespace(), old.name())
-                            && ["", old.uid()].contains(&claim.uid());
-                        ensure!(
-                            is_ours || claim.name().is_empty(),
-                            "the claim {}/{} has it now",
-                            claim.namespace(),
-                            claim.name()
-                        );
-                        kinds::reserve_by_name(&mut volume);
-                        client.send(&path(step), Request::Update(&volume)).await
+                    None if (is_new || earlier.error.is_some())
+                        && step.action != Action::Link
+                        && plan.steps.len() <= PROGRESS_EVERY =>
+                    {
+                        self.api.tell(&format!("{key:#}: {}", step.action.words()[1]));
                     }
-                };
-            match answer {
-                Err(error) if [404, 409].contains(&error.code) && self.has_time(begun) => {}
-                answer => return Ok(answer.map(|_| "reserved for its claim".to_owned())?),
+                    _ => {}
+                }
+                earlier.count += u32::from(!error.as_ref().is_some_and(Error::is_temporary));
+                earlier.error = error;
+                if earlier.error.is_none() {
+                    round.has_written = true;
+                    continue;
+                }
+            }
+            round.failures.push((key.clone(), explain(step, earlier.error.as_ref())));
+            if matches!(step.action, Action::Restore | Action::Bind) && (key.is_container() || key.is(CLAIMS)) {
+                missing.push(key.clone());
             }
         }
+        round
+    }
+
+    /// Whether a step must wait for an object. A StatefulSet or an operator would put an empty claim in a missing one's place.
+    fn needs(&self, step: &Step, needed: &Key) -> bool {
+        let key = &step.key;
+        let is_of_operator = needed.is(CLAIMS) && key.is_custom() && key.namespace == needed.namespace;
+        let is_of_set = self.target.get(key).is_some_and(|wanted| volumes::is_claim_of(&wanted.object, needed));
+        needed.contains(key) || matches!(step.action, Action::Restore | Action::Revert) && (is_of_operator || is_of_set)
+    }
+
+    async fn write(&mut self, step: &Step, timeout: Duration) -> Result<(), Error> {
+        let Step { key, live, .. } = step;
+        let api = self.api;
+        match step.action {
+            Action::Retain => api.edit(key, live, &|volume| volumes::retain(volume, true)).await,
+            Action::Release => finalizers::release(api, key, live).await,
+            Action::Delete => self.delete(key, &self.unchanged(key, live).await?).await,
+            Action::Restore => self.restore(key, timeout).await,
+            Action::Bind => self.bind(key, timeout).await,
+            Action::Status => self.write_status(key, live).await,
+            Action::Revert => {
+                let (reverted, _) = self.target[key].applied_to(key, &self.unchanged(key, live).await?);
+                api.send(&key.path_of(live), Request::Update(&reverted)).await.map(drop)
+            }
+            Action::Link => {
+                let wanted = &self.target[key];
+                let mut object = self.unchanged(key, live).await?;
+                let owners = owners::wanted(api, &self.resources, key, wanted, &object).await?;
+                if owners != meta(&object).owner_references().as_slice() {
+                    meta_mut(&mut object).set_owner_references(owners);
+                    object = api.send(&key.path_of(live), Request::Update(&object)).await?;
+                }
+                managers::hand_back(&mut object, &wanted.object);
+                api.send(&key.path_of(live), Request::Update(&object)).await.map(drop)
+            }
+        }
+    }
+
+    /// The object now, provided that only its status has changed since the plan.
+    async fn unchanged(&self, key: &Key, planned: &Value) -> Result<Value, Error> {
+        let is_unchanged = |now: &Value| {
+            meta(now).resource_version() == meta(planned).resource_version()
+                || meta(now).uid() == meta(planned).uid() && diff::fields(planned, now).is_empty()
+        };
+        self.api.find(&key.path_of(planned)).await?.filter(is_unchanged).ok_or_else(Error::conflict)
+    }
+
+    async fn delete(&self, key: &Key, object: &Value) -> Result<(), Error> {
+        let options = typed!(DeleteOptions {
+            preconditions: { uid: meta(object).uid(), resource_version: meta(object).resource_version() },
+            propagation_policy: "Background",
+        });
+        self.api.send(&key.path_of(object), Request::Delete(options.json())).await.map(drop)
+    }
+
+    async fn restore(&mut self, key: &Key, timeout: Duration) -> Result<(), Error> {
+        let api = self.api;
+        let wanted = &self.target[key];
+        let mut body = kinds::fresh(key, &wanted.object);
+        status::hold(key, &mut body, &wanted.object);
+        for owner in owners::wanted(api, &self.resources, key, wanted, &Value::Null).await? {
+            meta_mut(&mut body).entry(ObjectMeta::OWNER_REFERENCES).push(owner);
+        }
+        let created = match api.create(key, &body).await {
+            Err(error) if error.code == 422 && key.is("services") => {
+                return self.restore_service(key, &body, error).await;
+            }
+            // A controller creates the default account as soon as the namespace is back, and pods copy its pull secrets.
+            Err(error) if error.code == 409 && key.is("serviceaccounts") && key.name == "default" => {
+                let exact = Wanted { is_exact: true, ..wanted.clone() };
+                let account = api.send(&key.path("v1"), Request::Get).await?;
+                return api.edit(key, &account, &|account| *account = exact.applied_to(key, account).0).await;
+            }
+            answer => answer?,
+        };
+        // At once: without a status, the object looks new to its operator.
+        if key.is_custom() && status::is_missing(key, &created, &wanted.object) {
+            self.write_status(key, &created).await?;
+        }
+        if key.is(NAMESPACES) {
+            self.own_namespaces.insert(meta(&created).uid().to_owned());
+        }
+        let begun = api.now();
+        let mut now = created;
+        while !is_in_effect(key, &now) {
+            self.pause(begun, timeout, "its controller has not accepted it").await?;
+            now = api.send(&key.path_of(&body), Request::Get).await?;
+        }
+        if key.is(DEFINITIONS) {
+            self.resources.clear();
+        }
+        Ok(())
+    }
+
+    /// Creates a Service whose address or some of whose node ports are taken, with all that are free.
+    async fn restore_service(&self, key: &Key, body: &Value, refusal: Error) -> Result<(), Error> {
+        for fallback in kinds::service_fallbacks(body) {
+            let created = match self.api.create(key, &fallback).await {
+                Err(error) if error.code == 422 => continue,
+                answer => answer?,
+            };
+            for port in kinds::node_ports(body) {
+                match self.api.edit(key, &created, &|service| kinds::restore_node_port(service, body, port)).await {
+                    Err(error) if error.code == 422 => {}
+                    answer => answer?,
+                }
+            }
+            return Ok(());
+        }
+        Err(refusal)
+    }
+
+    async fn write_status(&self, key: &Key, live: &Value) -> Result<(), Error> {
+        let earlier = &self.target[key].object;
+        self.api.edit_part(key, "/status", live, &|object| status::restore(key, object, earlier)).await
+    }
+
+    /// Writes until the claim exists and names its old volume.
+    async fn bind(&mut self, key: &Key, timeout: Duration) -> Result<(), Error> {
+        let api = self.api;
+        let old = self.old_volume(&self.target[key]).await?;
+        let begun = api.now();
+        for writes in 0.. {
+            let outcome = match volumes::next(api, key, &self.target[key].object, &old).await? {
+                Next::Done | Next::Binding => break,
+                // The next plan reports these.
+                Next::Pending(_) | Next::Refuse(_) | Next::CreateClaim(Some(_)) => return Err(Error::conflict()),
+                Next::Wait(why) => {
+                    self.pause(begun, timeout, &why).await?;
+                    continue;
+                }
+                Next::CreateClaim(None) => self.restore(key, timeout).await,
+                Next::CreateVolume(key, volume) => api.create(&key, &volume).await.map(drop),
+                Next::Update(key, object) => api.send(&key.path("v1"), Request::Update(&object)).await.map(drop),
+                Next::Delete(key, object) => self.delete(&key, &object).await,
+            };
+            match outcome {
+                Err(error) if ![404, 409].contains(&error.code) => return Err(error),
+                _ if writes > ATTEMPTS => self.pause(begun, timeout, "a controller keeps changing it").await?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn pause(&self, begun: Duration, timeout: Duration, why: &str) -> Result<(), Error> {
+        if self.api.now() - begun >= timeout {
+            return Err(Error { code: 408, message: why.to_owned() });
+        }
+        self.api.sleep(POLL).await;
+        Ok(())
+    }
+}
+
+/// The API refuses custom objects, and objects under a quota, until a controller has seen the definition or the quota.
+fn is_in_effect(key: &Key, object: &Value) -> bool {
+    let quota = ResourceQuota::of(object);
+    match key.kind().as_str() {
+        DEFINITIONS => CustomResourceDefinition::of(object).status().conditions().is_true("Established"),
+        "resourcequotas" => quota.status().hard().len() == quota.spec().hard().len(),
+        _ => true,
+    }
+}
+
+/// Why a step is given up, and what the user can do.
+fn explain(step: &Step, error: Option<&Error>) -> String {
+    let verb = step.action.words()[0];
+    let holds_data = step.key.is_container() || [CLAIMS, VOLUMES, STATEFUL_SETS].iter().any(|kind| step.key.is(kind));
+    match error {
+        None => format!("a controller or a webhook takes each {verb} back; stop it, or correct its source"),
+        Some(error) if error.code == 404 && step.key.is_custom() => {
+            "its type is not served; restore its definition".to_owned()
+        }
+        Some(error) if error.code == 422 && step.action == Action::Revert && !holds_data => {
+            format!("{error}; if the field is immutable, delete the object and undo with --to")
+        }
+        Some(error) => format!("{verb} failed: {error}"),
     }
 }

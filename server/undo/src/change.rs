@@ -7,6 +7,31 @@ use api_types::meta::{ObjectMeta, PartialObjectMetadata};
 use api_types::{View, time};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
+/// The accounts in `kube-system` of the cluster's own controllers, in this release and earlier ones, that do not end in `-controller`.
+const CONTROLLER_ACCOUNTS: &[&str] = &[
+    "bootstrap-signer",
+    "cidrAllocator",
+    "cloud-controller-manager",
+    "crd-finalizer",
+    "default-scheduler",
+    "ephemeral_volume",
+    "eviction",
+    "generic-garbage-collector",
+    "horizontal-pod-autoscaler",
+    "local-path-provisioner",
+    "namespace-auto-provision",
+    "persistent-volume-binder",
+    "pod-garbage-collector",
+    "resource_claim",
+    "root-ca-cert-publisher",
+    "root-ca-certificate-publisher",
+    "token-cleaner",
+    "trireme-manager",
+    "volume_expand",
+];
+/// The users of the control plane. The empty one wrote while the cluster recorded no authors.
+const COMPONENTS: &[&str] = &["", "system:apiserver", "system:kube-controller-manager", "system:kube-scheduler"];
+
 /// What is escaped in a path's segment and in a query.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
@@ -28,6 +53,17 @@ pub fn meta_mut(object: &mut Value) -> &mut ObjectMeta {
 /// Whether an object's deletion has begun.
 pub fn is_terminating(object: &Value) -> bool {
     meta(object).has(ObjectMeta::DELETION_TIMESTAMP)
+}
+
+/// Whether an object exists, and its deletion has not begun.
+pub fn is_alive(object: &Value) -> bool {
+    !object.is_null() && !is_terminating(object)
+}
+
+/// Text as one word of a shell's command line.
+pub fn quoted(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:@=,".contains(c));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 /// The name of an object. With empty parts, it stands for all objects that have the other parts.
@@ -59,6 +95,45 @@ impl Key {
         kind.split_once('.').unwrap_or((kind, "")) == (&self.resource, &self.group)
     }
 
+    /// Whether its resource is an operator's.
+    pub fn is_custom(&self) -> bool {
+        self.group.contains('.') && !self.group.ends_with(".k8s.io")
+    }
+
+    /// Whether it names a Namespace or a CustomResourceDefinition.
+    pub fn is_container(&self) -> bool {
+        self.is(NAMESPACES) || self.is(DEFINITIONS)
+    }
+
+    /// Whether deleting this object deletes the other, whatever its owners.
+    pub fn contains(&self, other: &Self) -> bool {
+        !self.name.is_empty()
+            && (self.is(NAMESPACES) && other.namespace == self.name || self.is(DEFINITIONS) && other.is(&self.name))
+    }
+
+    /// The namespace whose history has the object. A Namespace is in its own.
+    pub fn home(&self) -> &str {
+        if self.is(NAMESPACES) { &self.name } else { &self.namespace }
+    }
+
+    /// Whether it stands for all that the other key stands for.
+    pub fn covers(&self, other: &Self) -> bool {
+        (self.resource.is_empty() || self.resource == other.resource && self.group == other.group)
+            && (self.namespace.is_empty() || self.namespace == other.home())
+            && (self.name.is_empty() || self.name == other.name)
+    }
+
+    /// How a command line names the object.
+    pub fn arguments(&self) -> String {
+        let name = quoted(&self.to_string());
+        if self.namespace.is_empty() { name } else { format!("-n {} {name}", self.namespace) }
+    }
+
+    /// Its path in the API version of an object.
+    pub fn path_of(&self, object: &Value) -> String {
+        self.path(object["apiVersion"].as_str().unwrap_or("v1"))
+    }
+
     /// The path of its collection.
     pub fn collection(&self, api_version: &str) -> String {
         let root = if api_version.contains('/') { "apis" } else { "api" };
@@ -88,6 +163,9 @@ pub const NAMESPACES: &str = "namespaces";
 pub const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
 /// The resource of claims.
 pub const CLAIMS: &str = "persistentvolumeclaims";
+pub(crate) const VOLUMES: &str = "persistentvolumes";
+pub(crate) const STATEFUL_SETS: &str = "statefulsets.apps";
+pub(crate) const JOBS: &str = "jobs.batch";
 
 /// One write.
 #[derive(Clone, Debug, Default)]
@@ -110,6 +188,8 @@ pub struct Change {
     pub object: Value,
     /// Whether a version is missing, because it was purged or the key that encrypted it is gone.
     pub is_unreadable: bool,
+    /// Whether it is no write, but says that the object's changes up to this revision are purged.
+    pub is_purge: bool,
 }
 
 impl Change {
@@ -137,6 +217,7 @@ impl Change {
             previous: version("previous", "create"),
             object: version("object", "delete"),
             is_unreadable,
+            is_purge: item["operation"] == "purge",
         }
     }
 
@@ -155,9 +236,21 @@ impl Change {
     /// Whether a part of the cluster wrote it, and no person or workload.
     pub fn is_by_system(&self) -> bool {
         match self.user.strip_prefix("system:serviceaccount:") {
-            Some(account) => account.starts_with("kube-system:"),
-            None => self.user.starts_with("system:") || self.user.is_empty(),
+            Some(account) => account
+                .strip_prefix("kube-system:")
+                .is_some_and(|name| name.ends_with("-controller") || CONTROLLER_ACCOUNTS.contains(&name)),
+            None => self.user.starts_with("system:node:") || COMPONENTS.contains(&self.user.as_str()),
         }
+    }
+
+    /// Whether a part of the cluster or a ServiceAccount wrote it.
+    pub fn is_by_program(&self) -> bool {
+        self.is_by_system() || self.user.starts_with("system:serviceaccount:")
+    }
+
+    /// Whether it replaced a version, and began no deletion.
+    pub fn is_update(&self) -> bool {
+        !self.previous.is_null() && !self.object.is_null() && !self.is_deletion()
     }
 
     /// Whether `trireme undo` wrote it, as far as the client's name tells.

@@ -6,7 +6,7 @@ use api_json::{Map, Value};
 use api_types::View;
 use api_types::meta::ObjectMeta;
 
-use crate::change::{Key, meta_mut};
+use crate::change::{Change, Key, meta_mut};
 
 /// `kubectl apply` repeats the whole object in this annotation.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -47,6 +47,27 @@ pub fn lines(key: &Key, before: &Value, after: &Value, with_status: bool) -> Vec
         _ => lines.extend(sides(old, new).map(|(sign, value)| format!("{sign} {path}: {value}"))),
     });
     lines
+}
+
+/// The fields in which two versions differ, but for the status and the API version.
+pub(crate) fn fields(before: &Value, after: &Value) -> Vec<String> {
+    let mut fields = Vec::new();
+    walk("", &intent(before), &intent(after), &mut |path, _, _| fields.push(path.to_owned()));
+    fields.retain(|path| path != "apiVersion" && !path.ends_with(LAST_APPLIED));
+    fields
+}
+
+impl Change {
+    /// Whether it ended a deletion, or changed nothing but the status.
+    pub fn is_noise(&self) -> bool {
+        self.object.is_null() && !self.is_deletion()
+            || self.is_update() && fields(&self.previous, &self.object).is_empty()
+    }
+
+    /// Whether a person or a workload has changed something.
+    pub fn is_work(&self) -> bool {
+        !self.is_by_system() && !self.is_noise()
+    }
 }
 
 fn sides<'a>(old: &'a Value, new: &'a Value) -> impl Iterator<Item = (char, &'a Value)> {

@@ -4,27 +4,23 @@ use api_json::Value;
 use api_types::View;
 use api_types::batch::{Job, JobSpec};
 use api_types::core::{
-    ObjectReference, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeReclaimPolicy,
-    PersistentVolumeSpec, Pod, PodPhase, PodSpec, Secret, Service, ServicePort, ServiceSpec,
+    Node, NodeSpec, ObjectReference, PersistentVolume, PersistentVolumeSpec, Pod, PodPhase, PodSpec, Secret, Service,
+    ServicePort, ServiceSpec, Taint,
 };
 use api_types::meta::ObjectMeta;
+use api_types::rbac::ClusterRole;
 
-use crate::change::{CLAIMS, DEFINITIONS, Key, NAMESPACES, meta, meta_mut};
-use crate::diff::intent;
+use crate::change::{CLAIMS, DEFINITIONS, JOBS, Key, NAMESPACES, VOLUMES, meta, meta_mut};
+use crate::diff::{Edit, intent};
 
 /// The annotation of a token's Secret that names its ServiceAccount.
 pub const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
-/// The annotation of a volume that names its provisioner.
-const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
-/// The provisioner whose nodes keep the data of deleted volumes.
-const LOCAL_PATH: &str = "trireme.io/local-path";
 
 /// What others need comes first. Policies precede what they apply to, so that no pod starts without them.
 const FIRST: &[&str] = &[
     DEFINITIONS,
     NAMESPACES,
     "limitranges",
-    "resourcequotas",
     "networkpolicies.networking.k8s.io",
     "serviceaccounts",
     "clusterroles.rbac.authorization.k8s.io",
@@ -41,8 +37,11 @@ const FIRST: &[&str] = &[
     "services",
     "endpoints",
 ];
-/// These send requests to servers, which must be back first.
+/// Any workload with a matching selector would adopt a ControllerRevision without an owner. A namespace may have been above its
+/// quota. The others send requests to servers, which must be back first.
 const LAST: &[&str] = &[
+    "controllerrevisions.apps",
+    "resourcequotas",
     "apiservices.apiregistration.k8s.io",
     "mutatingwebhookconfigurations.admissionregistration.k8s.io",
     "validatingwebhookconfigurations.admissionregistration.k8s.io",
@@ -54,12 +53,24 @@ pub fn stage(key: &Key) -> usize {
     FIRST.iter().position(|kind| key.is(kind)).unwrap_or(otherwise)
 }
 
+pub fn has_controller(object: &Value) -> bool {
+    meta(object).owner_references().iter().any(|owner| owner.controller() == Some(true))
+}
+
+/// Whether it is an entry in a workload's rollout history.
+pub fn is_revision(key: &Key, object: &Value) -> bool {
+    (key.is("replicasets.apps") || key.is("controllerrevisions.apps")) && has_controller(object)
+}
+
 /// Whether a controller makes such an object again from others. A restored one would be a second, or stale.
 pub fn is_derived(key: &Key, object: &Value) -> bool {
     let meta = meta(object);
-    let has_controller = meta.owner_references().iter().any(|owner| owner.controller() == Some(true));
     match key.kind().as_str() {
-        "pods" | "endpointslices.discovery.k8s.io" => has_controller,
+        "pods" | "endpointslices.discovery.k8s.io" => has_controller(object),
+        CLAIMS => meta
+            .owner_references()
+            .iter()
+            .any(|it| it.kind() == "Pod" && key.name.starts_with(&format!("{}-", it.name()))),
         "endpoints" => meta.labels().contains_key("endpoints.kubernetes.io/managed-by"),
         "configmaps" => key.name == "kube-root-ca.crt",
         "leases.coordination.k8s.io" | "ipaddresses.networking.k8s.io" => true,
@@ -76,20 +87,9 @@ pub fn has_finished(key: &Key, object: &Value) -> bool {
     }
 }
 
-/// Whether a provisioner destroys the volume's data when its claim is deleted.
-pub fn is_destroyed_with_claim(volume: &Value) -> bool {
-    let volume = PersistentVolume::of(volume);
-    let provisioner = volume.metadata().annotations().get(PROVISIONED_BY);
-    volume.spec().persistent_volume_reclaim_policy() == Some(PersistentVolumeReclaimPolicy::Delete)
-        && provisioner.is_some_and(|name| name != LOCAL_PATH)
-}
-
-/// The node that has the folder of a local volume.
-pub fn node_of_volume(volume: &Value) -> Option<&str> {
-    let annotations = meta(volume).annotations();
-    annotations
-        .get("volume.kubernetes.io/selected-node")
-        .filter(|_| annotations.get(PROVISIONED_BY) == Some(LOCAL_PATH))
+/// Whether it is a Job that has succeeded.
+pub fn is_complete_job(key: &Key, object: &Value) -> bool {
+    key.is(JOBS) && Job::of(object).status().conditions().is_true("Complete")
 }
 
 /// Reserves a volume for whichever claim has the name of its former claim.
@@ -97,15 +97,6 @@ pub fn reserve_by_name(volume: &mut Value) {
     if let Some(claim) = PersistentVolume::of_mut(volume).spec_mut().get_mut(PersistentVolumeSpec::CLAIM_REF) {
         claim.remove(ObjectReference::UID);
         claim.remove(ObjectReference::RESOURCE_VERSION);
-    }
-}
-
-/// Makes a claim ask for a new volume.
-pub fn forget_volume(claim: &mut Value) {
-    let claim = PersistentVolumeClaim::of_mut(claim);
-    claim.spec_mut().remove(PersistentVolumeClaimSpec::VOLUME_NAME);
-    for annotation in ["pv.kubernetes.io/bound-by-controller", "volume.kubernetes.io/selected-node"] {
-        remove_annotation(claim.metadata_mut(), annotation);
     }
 }
 
@@ -126,7 +117,7 @@ pub fn fresh(key: &Key, old: &Value) -> Value {
         "jobs.batch" if Job::of(old).spec().manual_selector() != Some(true) => {
             let job = Job::of_mut(&mut object);
             job.spec_mut().remove(JobSpec::SELECTOR);
-            for label in ["controller-uid", "batch.kubernetes.io/controller-uid"] {
+            for label in JOB_LABELS {
                 job.metadata_mut().labels_mut().remove(label);
                 job.spec_mut().template_mut().metadata_mut().labels_mut().remove(label);
             }
@@ -138,9 +129,11 @@ pub fn fresh(key: &Key, old: &Value) -> Value {
         }
         // With this annotation, a claim whose volume is not back yet would be Lost.
         CLAIMS => remove_annotation(meta_mut(&mut object), "pv.kubernetes.io/bind-completed"),
-        "persistentvolumes" => reserve_by_name(&mut object),
+        VOLUMES => reserve_by_name(&mut object),
+        // The node would remove the folders of volumes that have come back since.
+        "nodes" => meta_mut(&mut object).annotations_mut().retain(|name, _| !name.starts_with("released.trireme.io/")),
         // The server drops it, unless the definition makes the status a field like any other.
-        _ if key.group.contains('.') && !key.group.ends_with(".k8s.io") && !old["status"].is_null() => {
+        _ if key.is_custom() && !old["status"].is_null() => {
             object["status"] = old["status"].clone();
         }
         _ => {}
@@ -152,8 +145,8 @@ fn remove_annotation(meta: &mut ObjectMeta, name: &str) {
     meta.get_mut(ObjectMeta::ANNOTATIONS).map(|annotations| annotations.remove(name));
 }
 
-/// A Service with less of what was allocated to it, for when another has taken that: each form with what it gives up.
-pub fn service_fallbacks(service: &Value) -> Vec<(Value, &'static str)> {
+/// A Service with less of what was allocated to it, for when another has taken that.
+pub fn service_fallbacks(service: &Value) -> [Value; 3] {
     let without = |addresses: bool, ports: bool| {
         let mut service = Service::of(service).clone();
         let spec = service.spec_mut();
@@ -169,9 +162,142 @@ pub fn service_fallbacks(service: &Value) -> Vec<(Value, &'static str)> {
         }
         service.into_json()
     };
-    vec![
-        (without(true, false), "with a new address: its own is taken"),
-        (without(false, true), "with new node ports: its own are taken"),
-        (without(true, true), "with a new address and new node ports: its own are taken"),
-    ]
+    [without(true, false), without(false, true), without(true, true)]
+}
+
+pub fn node_ports(service: &Value) -> Vec<i64> {
+    Service::of(service).spec().ports().iter().filter_map(ServicePort::node_port).collect()
+}
+
+/// Gives a node port to the ports that had it in `earlier`.
+pub fn restore_node_port(service: &mut Value, earlier: &Value, number: i64) {
+    for port in Service::of_mut(service).spec_mut().ports_mut() {
+        if Service::of(earlier)
+            .spec()
+            .ports()
+            .iter()
+            .any(|it| it.name() == port.name() && it.node_port() == Some(number))
+        {
+            port.set_node_port(number);
+        }
+    }
+}
+
+/// Says which of its address and node ports a Service has not got back.
+pub fn lost_allocations(earlier: &Value, live: &Value) -> Vec<String> {
+    let [then, now] = [earlier, live].map(|service| Service::of(service).spec().cluster_ip());
+    let address = (then != now).then(|| format!("it has the new address {now} in place of {then}"));
+    let ports = node_ports(earlier).into_iter().filter(|port| !node_ports(live).contains(port));
+    address.into_iter().chain(ports.map(|port| format!("it has a new node port in place of {port}"))).collect()
+}
+
+/// Takes out the taints that follow a Node's conditions.
+pub fn take_condition_taints(key: &Key, object: &mut Value) -> Vec<Taint> {
+    if !key.is("nodes") {
+        return Vec::new();
+    }
+    let is_of_condition = |taint: &Taint| {
+        ["node.kubernetes.io/", "node.cloudprovider.kubernetes.io/"]
+            .iter()
+            .any(|prefix| taint.key().starts_with(prefix))
+            && taint.key() != "node.kubernetes.io/out-of-service"
+    };
+    let (taken, others) = Node::of(object).spec().taints().iter().cloned().partition(is_of_condition);
+    Node::of_mut(object).spec_mut().remove(NodeSpec::TAINTS);
+    add_taints(object, others);
+    taken
+}
+
+pub fn add_taints(node: &mut Value, taints: Vec<Taint>) {
+    for taint in taints {
+        Node::of_mut(node).spec_mut().taints_mut().push(taint);
+    }
+}
+
+/// Fields that the cluster assigns: the resource, the map that has them, and the prefixes of their names.
+type Assigned = (&'static str, &'static str, &'static [&'static str]);
+
+const ANNOTATIONS: &str = "/metadata/annotations";
+const JOB_LABELS: &[&str] = &["controller-uid", "batch.kubernetes.io/controller-uid"];
+
+/// What controllers keep up to date. An undo sets it back only where a chosen edit wrote it.
+const MAINTAINED: &[Assigned] = &[
+    ("deployments.apps", ANNOTATIONS, &["deployment.kubernetes.io/revision"]),
+    ("daemonsets.apps", ANNOTATIONS, &["deprecated.daemonset.template.generation"]),
+    (
+        "nodes",
+        ANNOTATIONS,
+        &["trireme.io/", "released.trireme.io/", "node.alpha.kubernetes.io/", "csi.volume.kubernetes.io/"],
+    ),
+    ("nodes", "/spec", &["podCIDR", "providerID"]),
+    ("pods", "/spec", &["nodeName", "ephemeralContainers"]),
+    (CLAIMS, ANNOTATIONS, &["pv.kubernetes.io/", "volume.kubernetes.io/", "volume.beta.kubernetes.io/"]),
+    (CLAIMS, "/spec", &["volumeName", "storageClassName"]),
+    (VOLUMES, ANNOTATIONS, &["pv.kubernetes.io/bound-by-controller"]),
+    (VOLUMES, "/spec", &["claimRef"]),
+];
+
+/// What belongs to one UID, and so differs in an object that was created again.
+const ALLOCATED: &[Assigned] = &[
+    ("services", "/spec", &["healthCheckNodePort"]),
+    (JOBS, "/spec", &["selector"]),
+    (JOBS, "/metadata/labels", JOB_LABELS),
+    (JOBS, "/spec/template/metadata/labels", JOB_LABELS),
+];
+
+/// The part of an edit that an undo takes back. Owners are left to [`crate::owners`].
+pub fn revertible(key: &Key, edit: &Edit, is_exact: bool) -> Edit {
+    let Edit { mut before, mut after } = edit.clone();
+    take_condition_taints(key, &mut before);
+    take_condition_taints(key, &mut after);
+    let is_replaced = meta(&before).uid() != meta(&after).uid();
+    let mut keep = |map: &str, prefixes: &[&str]| copy_fields(&mut before, &after, map, prefixes);
+    keep("/metadata", &["ownerReferences"]);
+    for (table, applies) in
+        [(MAINTAINED, is_replaced || is_exact || key.is("daemonsets.apps")), (ALLOCATED, is_replaced)]
+    {
+        table.iter().filter(|(kind, ..)| applies && key.is(kind)).for_each(|(_, map, prefixes)| keep(map, prefixes));
+    }
+    let has_all_finalizers =
+        meta(&edit.before).finalizers().iter().all(|name| meta(&after).finalizers().contains(name));
+    if (is_replaced || is_exact) && has_all_finalizers {
+        keep("/metadata", &["finalizers"]);
+    }
+    if key.is("clusterroles.rbac.authorization.k8s.io") && ClusterRole::of(&edit.before).aggregation_rule().is_present()
+    {
+        keep("", &["rules"]);
+    }
+    if is_replaced && key.is("secrets") && meta(&edit.before).annotations().contains_key(ACCOUNT_UID) {
+        keep(ANNOTATIONS, &[ACCOUNT_UID]);
+        keep("/data", &["token", "ca.crt"]);
+    }
+    if is_replaced && key.is("services") {
+        if [&edit.before, &after].iter().all(|it| !["", "None"].contains(&Service::of(it).spec().cluster_ip())) {
+            keep("/spec", &["clusterIP"]);
+        }
+        if !node_ports(&before).is_empty() {
+            node_ports(&after).into_iter().for_each(|port| restore_node_port(&mut before, &after, port));
+        }
+    }
+    Edit { before, after }
+}
+
+/// Makes the fields with these prefixes in one map of `object` equal to those of `source`.
+fn copy_fields(object: &mut Value, source: &Value, map: &str, prefixes: &[&str]) {
+    let is_copied = |name: &str| prefixes.iter().any(|prefix| name.starts_with(prefix));
+    let fields_of = |object: &Value| object.pointer(map).and_then(Value::as_object).cloned().unwrap_or_default();
+    let mut fields = fields_of(object);
+    fields.retain(|name, _| !is_copied(name));
+    fields.extend(fields_of(source).into_iter().filter(|(name, _)| is_copied(name)));
+    let Some((parent, name)) = map.rsplit_once('/') else {
+        *object = Value::Object(fields);
+        return;
+    };
+    let Some(parent) = object.pointer_mut(parent).and_then(Value::as_object_mut) else { return };
+    // The API stores no empty map, but it stores an empty spec.
+    if fields.is_empty() && name != "spec" {
+        parent.remove(name);
+    } else {
+        parent.insert(name, Value::Object(fields));
+    }
 }

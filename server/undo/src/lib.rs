@@ -1,18 +1,25 @@
-//! Undo: a plan from the history of objects, and the requests that carry it out. Requests and time go through [`api::Api`], so
-//! that `trireme undo` and the simulator run the same code.
+//! Undo: brings objects back to an earlier state.
+//!
+//! A [`Choice`] of changes resolves to a target: objects by name, as they were. [`Undo::plan`] compares the target with the present,
+//! and [`Undo::converge`] writes and compares again until nothing differs. No progress is stored, so an undo can be interrupted and
+//! repeated. Requests and time go through [`api::Api`], so that `trireme undo` and the simulator run the same code.
 
 pub mod api;
 mod apply;
-#[cfg(test)]
-mod apply_tests;
 pub mod change;
+mod choice;
 pub mod diff;
+mod finalizers;
 mod kinds;
+mod log;
+mod managers;
+mod owners;
 mod plan;
-mod survey;
+mod status;
+mod target;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
-pub use apply::apply;
-pub use plan::{Action, Plan, Step, is_noise};
-pub use survey::{last_change, note_lost_data, settled_plan};
+pub use choice::{Choice, last_change};
+pub use plan::{Action, Note, Plan, Step, Undo};

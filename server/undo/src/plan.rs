@@ -1,492 +1,618 @@
-//! The plan of an undo: a pure function from the history to the writes that take chosen changes back.
-//!
-//! A restored object has a new UID. The garbage collector would delete a dependent that names the old one, and a controller would
-//! replace dependents that are not back yet. So dependents are created first, without those owners, and are linked to them last.
+//! The plan of an undo: how the present differs from the target, and the next write for each object.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::Value;
-use api_types::View;
-use api_types::core::{PersistentVolume, PersistentVolumeClaim};
-use api_types::meta::{ObjectMeta, OwnerReference};
-use planted_bugs::planted;
 
-use crate::change::{CLAIMS, Change, DEFINITIONS, Key, NAMESPACES, is_terminating, meta, meta_mut};
-use crate::diff::{self, Edit};
-use crate::kinds;
+use crate::api::{Api, Error, Resource};
+use crate::change::{CLAIMS, Change, Key, NAMESPACES, STATEFUL_SETS, VOLUMES, is_alive, is_terminating, meta, quoted};
+use crate::choice::Choice;
+use crate::log::Log;
+use crate::target::{self, Goal, Target, Wanted};
+use crate::volumes::{self, Next};
+use crate::{diff, finalizers, kinds, managers, owners, status};
 
-/// What a plan is made from.
+/// With more chosen changes, whole namespaces are read: each scope costs a request for every plan.
+const SINGLE_SCOPES_MAX: usize = 20;
+const GARBAGE_COLLECTOR: &str = "system:serviceaccount:kube-system:generic-garbage-collector";
+const STILL_DELETING: &str = "it is still being deleted; see its finalizers";
+
+/// An object, and what the user should know about it.
+pub type Note = (Key, String);
+
+/// The differences between the present and the target.
 #[derive(Debug, Default)]
-pub struct Past {
-    /// The revisions and objects of the changes to take back.
-    pub chosen: BTreeSet<(u64, Key)>,
-    /// The chosen changes and all later ones of what they may have affected, the oldest first.
-    pub log: Vec<Change>,
-    /// The volume of each deleted claim as it was then, by name.
-    pub volumes: BTreeMap<String, Value>,
-    /// For each [`scope`] in the log, the first revision that was not read.
-    pub unread: BTreeMap<Key, u64>,
-}
-
-/// The writes, in order, and what is not written.
-#[derive(Debug, Default, PartialEq)]
 pub struct Plan {
-    /// The writes.
+    /// The writes, in order.
     pub steps: Vec<Step>,
-    /// What is left as it is, and why.
-    pub notes: Vec<(Key, String)>,
-    /// Objects whose deletion is under way. The plan is not complete until they are gone.
-    pub pending: Vec<Key>,
-    /// For deleted objects, by UID, the UID of the object that has their name now.
-    pub successors: BTreeMap<String, String>,
-    /// For each part of the history that the plan is made from, the first revision that it does not know.
-    pub unread: BTreeMap<Key, u64>,
+    /// Differences that no step removes. An undo with any has failed.
+    pub problems: Vec<Note>,
+    /// Differences that are intended, or harmless.
+    pub warnings: Vec<Note>,
+    /// Deletions that are under way. The plan is not complete until they are over.
+    pub deleting: Vec<Note>,
+    /// Deletions that operators' finalizers hold.
+    pub held: Vec<Note>,
+    /// What controllers still have to do before the result can be checked.
+    pub(crate) awaited: Vec<Note>,
+    /// Claims in whose place a workload would get another volume.
+    pub(crate) unsafe_claims: Vec<Key>,
 }
 
-/// What is done about one object.
-#[derive(Debug, PartialEq)]
+/// The next write for one object.
+#[derive(Debug)]
 pub struct Step {
     /// The object's name.
     pub key: Key,
-    /// The object that the step is about: its last version, or the one to restore.
-    pub object: Value,
     /// The write.
     pub action: Action,
+    /// Lines that say more, such as a diff.
+    pub details: Vec<String>,
+    /// The live object; `null` if there is none.
+    pub(crate) live: Value,
 }
 
 /// A write of an undo.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Action {
-    /// Deletes the object, unless a person has worked on it or in it since the plan.
+    /// Keeps a volume whose claim is about to go.
+    Retain,
+    /// Removes the finalizers of a terminating object.
+    Release,
+    /// Deletes an object that did not exist.
     Delete,
-    /// Takes these updates back.
-    Revert(Vec<Edit>),
-    /// Creates this in the object's place, and links it to the object's owners.
-    Restore(Value),
-    /// Creates a claim's volume again, or frees it from the deleted claim.
-    Reserve,
-    /// Gives an existing object these owners back.
-    Link(Vec<OwnerReference>),
+    /// Creates an object again.
+    Restore,
+    /// Brings a claim back with its old volume.
+    Bind,
+    /// Restores the status that decides what runs.
+    Status,
+    /// Sets fields back.
+    Revert,
+    /// Gives an object its owners and field managers back.
+    Link,
 }
 
-/// The changes of one UID.
-struct Life<'a> {
-    key: &'a Key,
-    changes: Vec<&'a Change>,
-    chosen: Vec<&'a Change>,
-    last: &'a Change,
-}
-
-impl<'a> Life<'a> {
-    fn deletion(&self) -> Option<&'a Change> {
-        self.changes.iter().copied().find(|change| change.is_deletion())
-    }
-
-    fn is_alive(&self) -> bool {
-        !self.last.object.is_null() && !is_terminating(&self.last.object)
-    }
-
-    fn is_unreadable(&self) -> bool {
-        self.changes.iter().any(|change| change.is_unreadable)
-    }
-
-    fn is_creation_chosen(&self) -> bool {
-        self.chosen.iter().any(|change| change.is_creation())
-    }
-
-    /// The object as it was before a revision, if it has changed since.
-    fn before(&self, revision: u64) -> Option<&'a Value> {
-        let next = self.changes.iter().find(|change| change.revision >= revision)?;
-        Some(&next.previous).filter(|object| !object.is_null() && !is_terminating(object))
-    }
-
-    /// The chosen updates before a revision.
-    fn edits(&self, before: u64) -> Vec<Edit> {
-        let updates = self.chosen.iter().filter(|it| it.verb() == "changed" && it.revision < before);
-        updates.map(|it| Edit { before: it.previous.clone(), after: it.object.clone() }).collect()
-    }
-}
-
-/// A deleted object that should come back.
-struct Lost {
-    object: Value,
-    /// The revision of the chosen deletion that it went with.
-    cause: u64,
-}
-
-struct Planner<'a> {
-    past: &'a Past,
-    lives: BTreeMap<&'a str, Life<'a>>,
-    /// The last change under each name.
-    latest: BTreeMap<&'a Key, &'a Change>,
-    /// For each namespace, the revision of its last creation by another client than an undo.
-    created_at: BTreeMap<&'a Key, u64>,
-    lost: BTreeMap<&'a str, Lost>,
-    /// The UIDs that the plan deletes.
-    doomed: BTreeSet<&'a str>,
-    plan: Plan,
-}
-
-/// Plans an undo.
-pub fn plan(past: &Past) -> Plan {
-    let (mut lives, mut latest) = (BTreeMap::new(), BTreeMap::new());
-    for change in &past.log {
-        let new = || Life { key: &change.key, changes: Vec::new(), chosen: Vec::new(), last: change };
-        let life = lives.entry(change.uid.as_str()).or_insert_with(new);
-        life.changes.push(change);
-        life.last = change;
-        if past.chosen.contains(&(change.revision, change.key.clone())) {
-            life.chosen.push(change);
+impl Action {
+    /// Its name in a plan, and in the report that it is done.
+    pub fn words(self) -> [&'static str; 2] {
+        match self {
+            Self::Retain => ["retain", "retained until its claim is back"],
+            Self::Release => ["release", "finalizers removed"],
+            Self::Delete => ["delete", "deleted"],
+            Self::Restore => ["restore", "restored"],
+            Self::Bind => ["restore", "restored with its volume"],
+            Self::Status => ["status", "status restored"],
+            Self::Revert => ["revert", "reverted"],
+            Self::Link => ["link", "linked"],
         }
-        latest.insert(&change.key, change);
-    }
-    let creations = past.log.iter().filter(|it| it.key.is(NAMESPACES) && it.is_creation() && !it.is_by_undo());
-    let created_at = creations.map(|it| (&it.key, it.revision)).collect();
-    let mut planner = Planner {
-        past,
-        lives,
-        latest,
-        created_at,
-        lost: BTreeMap::new(),
-        doomed: BTreeSet::new(),
-        plan: Plan { unread: past.unread.clone(), ..Plan::default() },
-    };
-    planner.find_lost();
-    planner.delete_created();
-    planner.revert_updated();
-    planner.drop_unrestorable();
-    planner.restore_lost();
-    planner.link_orphans();
-    planner.plan
-}
-
-/// Whether deleting `container` deletes the object with this key, whatever its owners.
-fn contains(container: &Key, key: &Key) -> bool {
-    container.is(NAMESPACES) && key.namespace == container.name
-        || container.is(DEFINITIONS) && key.is(&container.name)
-        || container.is("services") && *key == Key::core("endpoints", &container.namespace, &container.name)
-}
-
-/// The part of the history that a change may have affected. `verb` is its [`Change::verb`].
-pub fn scope(key: &Key, verb: &str) -> Key {
-    match verb {
-        "changed" => key.clone(),
-        _ if key.is(NAMESPACES) => Key::core("", &key.name, ""),
-        "created" if key.namespace.is_empty() && !key.is(DEFINITIONS) => key.clone(),
-        _ => Key::core("", &key.namespace, ""),
     }
 }
 
-/// Whether a change is a person's work.
-pub fn is_work(change: &Change) -> bool {
-    !change.is_by_system() && !is_noise(change)
+impl Plan {
+    /// Whether there is anything to write or to wait for.
+    pub fn has_work(&self) -> bool {
+        !(self.steps.is_empty() && self.deleting.is_empty() && self.held.is_empty() && self.awaited.is_empty())
+    }
+
+    fn add(&mut self, key: &Key, action: Action, live: &Value, details: Vec<String>) {
+        self.steps.push(Step { key: key.clone(), action, details, live: live.clone() });
+    }
+
+    fn fail(&mut self, key: &Key, why: impl Into<String>) {
+        self.problems.push((key.clone(), why.into()));
+    }
+
+    fn warn(&mut self, key: &Key, why: impl Into<String>) {
+        self.warnings.push((key.clone(), why.into()));
+    }
 }
 
-/// Says what a change has done to an object, or to one that its deletion would take with it.
-pub fn work_on(key: &Key, uid: &str, change: &Change) -> Option<String> {
-    let touches = change.uid == uid || contains(key, &change.key) || owners(&change.object).any(|owner| owner == uid);
-    let what = || if change.uid == uid { "it".to_owned() } else { change.key.to_string() };
-    touches.then(|| format!("{} has {} {} since", change.user, change.verb(), what()))
+/// One run of an undo.
+pub struct Undo<'a> {
+    pub(crate) api: &'a dyn Api,
+    choice: Choice,
+    log: Log,
+    pub(crate) target: Target,
+    /// Empty when they have to be read again.
+    pub(crate) resources: Vec<Resource>,
+    /// The UIDs of the namespaces that this run has created.
+    pub(crate) own_namespaces: BTreeSet<String>,
+    /// The namespace and UID of deleted owners that have no dependents left.
+    collected: BTreeSet<(String, String)>,
 }
 
-/// The UIDs of the objects without which the cluster deletes this one.
-fn owners(object: &Value) -> impl Iterator<Item = &str> {
-    let meta = meta(object);
-    meta.owner_references().iter().map(OwnerReference::uid).chain(meta.annotations().get(kinds::ACCOUNT_UID))
-}
-
-impl<'a> Planner<'a> {
-    /// Finds the objects whose deletion is chosen, and all that went with them.
-    fn find_lost(&mut self) {
-        let mut dependents: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for (uid, life) in &self.lives {
-            // What a person has deleted in the meantime was not meant to stay. An operator may delete its own dependents.
-            if let Some(deletion) = life.deletion().filter(|it| it.is_by_system() || it.user.starts_with("system:")) {
-                owners(&deletion.previous).for_each(|owner| dependents.entry(owner).or_default().push(uid));
+impl<'a> Undo<'a> {
+    /// Sends no request.
+    pub fn new(api: &'a dyn Api, choice: Choice) -> Self {
+        let mut log = Log::default();
+        let since = choice.first_revision();
+        for change in &choice.changes {
+            let key = &change.key;
+            let namespace = key.home();
+            let reaches_others = change.is_deletion()
+                || change.is_creation() && (key.is_container() || key.is_custom() || !namespace.is_empty())
+                || !namespace.is_empty()
+                    && (key.is(STATEFUL_SETS) || key.is_custom() || choice.changes.len() > SINGLE_SCOPES_MAX);
+            log.follow(if reaches_others { Key::core("", namespace, "") } else { key.clone() }, "", since);
+            if key.is(NAMESPACES) && change.is_deletion() {
+                log.follow(Key::default(), GARBAGE_COLLECTOR, since);
             }
+            log.insert(change.clone());
         }
-        let roots = self
-            .lives
-            .iter()
-            .filter_map(|(uid, life)| Some((*uid, life.chosen.iter().find(|it| it.is_deletion())?.revision)));
-        let mut queue: Vec<(&str, u64)> = roots.collect();
-        // The earliest cause is taken first, and decides the version.
-        queue.sort_by_key(|(_, cause)| Reverse(*cause));
-        while let Some((uid, cause)) = queue.pop() {
-            let life = &self.lives[uid];
-            let Some(object) =
-                life.before(cause).filter(|_| !self.lost.contains_key(uid) && !life.is_creation_chosen())
-            else {
-                continue;
-            };
-            if life.is_unreadable() {
-                self.plan.notes.push((life.key.clone(), UNREADABLE.to_owned()));
-                continue;
-            }
-            let mut object = object.clone();
-            let kept = diff::revert(&mut object, &life.edits(cause));
-            self.plan.notes.extend(changed_since(life.key, &kept));
-            self.lost.insert(uid, Lost { object, cause });
-            let collected = dependents.get(uid).filter(|_| !planted!(UndoForgetsDependents));
-            queue.extend(collected.into_iter().flatten().map(|dependent| (*dependent, cause)));
-            if [NAMESPACES, DEFINITIONS, "services"].iter().any(|kind| life.key.is(kind)) {
-                let end =
-                    if life.last.object.is_null() && !life.key.is("services") { life.last.revision } else { u64::MAX };
-                let inside = self.lives.iter().filter(|(_, other)| {
-                    contains(life.key, other.key) && other.deletion().is_some_and(|deletion| deletion.revision <= end)
-                });
-                queue.extend(inside.map(|(uid, _)| (*uid, cause)));
-            }
+        let target = Target::new();
+        Self {
+            api,
+            choice,
+            log,
+            target,
+            resources: Vec::new(),
+            own_namespaces: BTreeSet::new(),
+            collected: BTreeSet::new(),
         }
     }
 
-    /// Deletes what the chosen changes created, unless another person has worked on it or in it.
-    fn delete_created(&mut self) {
-        let is_foreign =
-            |change: &&Change| !self.past.chosen.contains(&(change.revision, change.key.clone())) && is_work(change);
-        let foreign: Vec<&Change> = self.past.log.iter().filter(is_foreign).collect();
-        let mut created: Vec<_> = self
-            .lives
-            .iter()
-            .filter(|(_, life)| life.is_creation_chosen() && life.is_alive() && !life.last.is_unreadable)
-            .collect();
-        created.sort_by_key(|(_, life)| Reverse(life.changes[0].revision));
-        for (uid, life) in created {
-            let mut later = foreign.iter().filter(|change| change.revision > life.changes[0].revision);
-            if let Some(why) = later.find_map(|change| work_on(life.key, uid, change)) {
-                self.plan.notes.push((life.key.clone(), why));
-            } else {
-                self.doomed.insert(uid);
-                self.plan.steps.push(Step {
-                    key: life.key.clone(),
-                    object: life.last.object.clone(),
-                    action: Action::Delete,
-                });
-            }
+    /// Compares the present with the target. Writes nothing.
+    ///
+    /// # Errors
+    /// When a request fails.
+    pub async fn plan(&mut self) -> Result<Plan, Error> {
+        let mut plan = Plan::default();
+        for key in self.resolve().await? {
+            plan.deleting.push((key, "the garbage collector has not reached it yet".to_owned()));
         }
-    }
-
-    fn revert_updated(&mut self) {
-        for (uid, life) in &self.lives {
-            let edits = life.edits(u64::MAX);
-            if edits.is_empty() || life.is_creation_chosen() || self.lost.contains_key(uid) {
-                continue;
-            }
-            if !life.is_alive() || life.is_unreadable() {
-                let why = if life.is_alive() { UNREADABLE } else { "it has been deleted since" };
-                self.plan.notes.push((life.key.clone(), why.to_owned()));
-                continue;
-            }
-            let (object, mut reverted) = (life.last.object.clone(), life.last.object.clone());
-            self.plan.notes.extend(changed_since(life.key, &diff::revert(&mut reverted, &edits)));
-            if reverted != object {
-                self.plan.steps.push(Step { key: life.key.clone(), object, action: Action::Revert(edits) });
-            }
+        self.plan_terminating(&mut plan).await?;
+        self.plan_deletions(&mut plan).await?;
+        let mut order: Vec<(&Key, &Wanted)> = self.target.iter().filter(|(_, it)| it.goal != Goal::Absent).collect();
+        order.sort_by_cached_key(|(key, wanted)| (kinds::stage(key), Reverse(self.depth(wanted))));
+        for (key, wanted) in order {
+            self.plan_object(key, wanted, &mut plan).await?;
         }
+        self.note_gaps(&mut plan);
+        Ok(plan)
     }
 
-    /// The object that has this name now, and that the plan does not delete.
-    fn holder(&self, key: &Key) -> Option<&'a Change> {
-        self.latest.get(key).copied().filter(|change| !change.object.is_null() && !self.doomed.contains(&*change.uid))
-    }
-
-    /// The UID under which an owner will exist, or its old one if it is restored; `None` if it stays deleted.
-    fn owner_in_the_end(&self, uid: &'a str) -> Option<&'a str> {
-        let Some(life) = self.lives.get(uid) else { return Some(uid) };
-        let holder = self.holder(life.key).filter(|holder| !is_terminating(&holder.object));
-        holder.map(|holder| holder.uid.as_str()).or(self.lost.contains_key(uid).then_some(uid))
-    }
-
-    /// Takes out what must not or cannot come back, and then what depends on that.
-    fn drop_unrestorable(&mut self) {
+    /// Reads the history until it has all of the target. Returns the dependents that are not in it yet.
+    async fn resolve(&mut self) -> Result<Vec<Key>, Error> {
+        if self.resources.is_empty() {
+            self.resources = self.api.resources().await?;
+        }
+        let since = self.choice.first_revision();
         loop {
-            let dropped: Vec<_> =
-                self.lost.iter().filter_map(|(uid, lost)| Some((*uid, self.obstacle(uid, lost)?))).collect();
-            if dropped.is_empty() {
-                return;
-            }
-            for (uid, why) in dropped {
-                self.lost.remove(uid);
-                let life = &self.lives[uid];
-                if why != DERIVED || !life.chosen.is_empty() {
-                    self.plan.notes.push((life.key.clone(), why.to_owned()));
+            self.log.refresh(self.api).await?;
+            self.target = target::resolve(&self.log, &self.choice);
+            let mut has_grown = false;
+            for (key, wanted) in &self.target {
+                let is_whole = wanted.goal == Goal::Whole && !key.home().is_empty();
+                has_grown |=
+                    self.log.follow(if is_whole { Key::core("", key.home(), "") } else { key.clone() }, "", since);
+                if !key.namespace.is_empty() {
+                    has_grown |= self.log.follow(Key::core(NAMESPACES, "", &key.namespace), "", since);
+                }
+                for user in self.finalizing_users(key, wanted) {
+                    has_grown |= self.log.follow(Key::default(), &user, since);
+                }
+                if key.group.contains('.')
+                    && let Some(resource) =
+                        self.resources.iter().find(|it| it.about.name() == key.resource && it.key("", "").covers(key))
+                {
+                    has_grown |= self.log.convert(self.api, key, resource).await?;
                 }
             }
-        }
-    }
-
-    fn obstacle(&self, uid: &str, lost: &Lost) -> Option<&'static str> {
-        let key = self.lives[uid].key;
-        let is_gone = |container: &Key| {
-            self.latest.get(container).is_some_and(|last| last.object.is_null() || is_terminating(&last.object))
-                && !self.lost.keys().any(|uid| self.lives[uid].key == container)
-        };
-        // A new namespace of the same name may be another tenant's, who must not get the old one's Secrets and volumes.
-        let namespace = Key::core(NAMESPACES, "", &key.namespace);
-        let is_replaced = self.created_at.get(&namespace).is_some_and(|revision| *revision > lost.cause)
-            && self.holder(&namespace).is_some_and(|holder| !is_terminating(&holder.object));
-        let references = meta(&lost.object).owner_references();
-        let is_ownerless = !references.is_empty()
-            && references.iter().all(|owner| {
-                self.lives.get_key_value(owner.uid()).is_some_and(|(uid, _)| self.owner_in_the_end(uid).is_none())
-            });
-        let obstacles = [
-            (kinds::is_derived(key, &lost.object), DERIVED),
-            (kinds::has_finished(key, &lost.object), "it had finished, and would run again"),
-            (is_gone(&namespace), "its namespace is deleted: undo that"),
-            (is_replaced, "another namespace has the name of its own now"),
-            (is_ownerless, "its owner stays deleted"),
-        ];
-        obstacles.into_iter().find_map(|(applies, why)| applies.then_some(why))
-    }
-
-    /// How many restored owners are above an object. Bounded, for owners may form a circle.
-    fn depth(&self, uid: &str) -> usize {
-        let owner = |uid: &&str| owners(&self.lost.get(*uid)?.object).find(|owner| self.lost.contains_key(owner));
-        std::iter::successors(owner(&uid), owner).take(self.lost.len()).count()
-    }
-
-    fn restore_lost(&mut self) {
-        let mut order: Vec<&str> = self.lost.keys().copied().collect();
-        order.sort_by_cached_key(|uid| {
-            (kinds::stage(self.lives[uid].key), Reverse(self.depth(uid)), self.lives[uid].key)
-        });
-        for uid in order {
-            let (key, object) = (self.lives[uid].key, self.lost[uid].object.clone());
-            let mut body = kinds::fresh(key, &object);
-            let holder = self.holder(key);
-            if holder.is_some_and(|holder| is_terminating(&holder.object)) {
-                self.plan.pending.push(key.clone());
-            }
-            let holder = holder.filter(|holder| !is_terminating(&holder.object));
-            if key.is(CLAIMS) {
-                self.reserve_volume(key, &mut body, holder);
-            }
-            let mut owners = Vec::new();
-            for owner in meta(&object).owner_references().iter() {
-                let known = self.lives.get_key_value(owner.uid()).map(|(uid, _)| *uid);
-                match known.map(|uid| self.owner_in_the_end(uid)) {
-                    Some(None) => continue,
-                    Some(Some(now)) if now != owner.uid() => {
-                        drop(self.plan.successors.insert(owner.uid().to_owned(), now.to_owned()))
-                    }
-                    _ => {}
-                }
-                owners.push(owner.clone());
-            }
-            let Some(holder) = holder else {
-                let mut object = object;
-                meta_mut(&mut object).remove(ObjectMeta::OWNER_REFERENCES);
-                owners.into_iter().for_each(|owner| meta_mut(&mut object).owner_references_mut().push(owner));
-                self.plan.steps.push(Step { key: key.clone(), object, action: Action::Restore(body) });
+            if has_grown {
                 continue;
-            };
-            self.plan.successors.insert(uid.to_owned(), holder.uid.clone());
-            if !diff::lines(key, &body, &kinds::fresh(key, &holder.object), false).is_empty() {
-                self.plan.notes.push((key.clone(), "another object has its name now".to_owned()));
-            } else if self.lacks_some(&holder.object, &owners) {
-                // An undo that was interrupted has created it.
-                self.plan.steps.push(Step {
-                    key: key.clone(),
-                    object: holder.object.clone(),
-                    action: Action::Link(owners),
-                });
             }
+            let owners = self.unchecked_owners();
+            let uncollected = owners::uncollected(self.api, &self.resources, &owners).await?;
+            if owners.is_empty() || !uncollected.is_empty() {
+                return Ok(uncollected);
+            }
+            // What was collected until now is in the next reading of the history.
+            self.collected.extend(owners);
         }
     }
 
-    /// The UID that an owner has now, or its old one if it is not back.
-    fn successor<'s>(&'s self, owner: &'s OwnerReference) -> &'s str {
-        self.plan.successors.get(owner.uid()).map_or(owner.uid(), String::as_str)
+    fn deletion(&self, key: &Key, wanted: &Wanted) -> Option<&Change> {
+        self.log.since(key, wanted.since).iter().find(|change| change.is_deletion())
     }
 
-    /// Whether an object lacks some of these owners, and has no others.
-    fn lacks_some(&self, object: &Value, wanted: &[OwnerReference]) -> bool {
-        let present = meta(object).owner_references();
-        present.len() < wanted.len()
-            && present.iter().all(|owner| wanted.iter().any(|old| self.successor(old) == owner.uid()))
+    fn finalizing_users(&self, key: &Key, wanted: &Wanted) -> Vec<String> {
+        let (Goal::Whole, Some(deletion)) = (wanted.goal, self.deletion(key, wanted)) else { return Vec::new() };
+        finalizers::finalizing_users(&self.log, deletion).into_iter().map(str::to_owned).collect()
     }
 
-    /// Plans for the volume of a claim. `holder` is a claim that has its name now.
-    fn reserve_volume(&mut self, key: &Key, claim: &mut Value, holder: Option<&Change>) {
-        let name = PersistentVolumeClaim::of(claim).spec().volume_name().to_owned();
-        let holder = holder.map(|holder| PersistentVolumeClaim::of(&holder.object));
-        let is_settled = |claim: &PersistentVolumeClaim| {
-            claim.spec().volume_name() != name
-                || claim.metadata().annotations().contains_key("pv.kubernetes.io/bind-completed")
-        };
-        let volume_key = Key::core("persistentvolumes", "", &name);
-        if name.is_empty()
-            || holder.is_some_and(is_settled)
-            || self.plan.steps.iter().any(|step| step.key == volume_key && step.action != Action::Delete)
+    fn is_restored(&self, key: &Key) -> bool {
+        self.target.get(key).is_some_and(|wanted| wanted.goal == Goal::Whole)
+    }
+
+    /// The removed objects that may still have dependents. A deleted namespace has none.
+    fn unchecked_owners(&self) -> BTreeSet<(String, String)> {
+        let removed = self.target.iter().filter(|(key, wanted)| {
+            wanted.goal == Goal::Whole
+                && !kinds::is_derived(key, &wanted.object)
+                && !self.is_restored(&Key::core(NAMESPACES, "", &key.namespace))
+                && self.log.since(key, wanted.since).iter().any(|change| change.object.is_null())
+        });
+        let owners = removed.map(|(key, wanted)| (key.namespace.clone(), meta(&wanted.object).uid().to_owned()));
+        owners.filter(|owner| !self.collected.contains(owner)).collect()
+    }
+
+    /// An object's first owner that is restored too.
+    fn restored_owner(&self, wanted: &Wanted) -> Option<(&Key, &Wanted)> {
+        let mut owners =
+            owners::uids(&wanted.object).filter_map(|uid| self.target.get_key_value(self.log.keys.get(uid)?));
+        owners.find(|(key, owner)| {
+            owner.goal == Goal::Whole
+                && !kinds::is_derived(key, &owner.object)
+                && !kinds::has_finished(key, &owner.object)
+        })
+    }
+
+    /// How many restored owners are above an object. Bounded, because owners may form a cycle.
+    fn depth(&self, wanted: &Wanted) -> usize {
+        std::iter::successors(self.restored_owner(wanted), |(_, owner)| self.restored_owner(owner))
+            .take(self.target.len())
+            .count()
+    }
+
+    /// Plans for deletions that would not end by themselves, or that would destroy data.
+    async fn plan_terminating(&self, plan: &mut Plan) -> Result<(), Error> {
+        let terminating: Vec<(&Key, &Value)> = self
+            .log
+            .by_key
+            .keys()
+            .filter_map(|key| Some((key, self.log.present(key).filter(|it| is_terminating(it))?)))
+            .collect();
+        for (key, live) in terminating {
+            let namespace = Key::core(NAMESPACES, "", &key.namespace);
+            let is_in_the_way = self.is_restored(key) && !kinds::is_derived(key, live)
+                || self.is_restored(&namespace) && self.log.is_deleted(&namespace);
+            if !is_in_the_way {
+                continue;
+            }
+            let foreign = finalizers::foreign(live).join(", ");
+            if !foreign.is_empty() && !self.choice.removes_finalizers {
+                let advice = "if its controller is cleaning up, repeat the command when that is done; to skip the cleanup, \
+                              stop the controller and add --remove-finalizers";
+                plan.held.push((key.clone(), format!("the finalizer {foreign} holds its deletion; {advice}")));
+            } else if !foreign.is_empty() || key.is(VOLUMES) && volumes::is_bound(live) {
+                plan.add(key, Action::Release, live, Vec::new());
+            }
+            if key.is(NAMESPACES) {
+                for claim in self.api.list(CLAIMS, &key.name).await?.unwrap_or_default() {
+                    self.plan_retention(&claim, plan).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn plan_retention(&self, claim: &Value, plan: &mut Plan) -> Result<(), Error> {
+        let key = volumes::key_of(claim);
+        if volumes::is_bound_claim(claim)
+            && plan.steps.iter().all(|step| step.key != key)
+            && let Some(volume) = self.api.find_visible(&key.path("v1")).await?
+            && volumes::is_destroyed_with_claim(&volume)
+            && volumes::is_bound(&volume)
         {
-            return;
+            plan.add(&key, Action::Retain, &volume, Vec::new());
         }
-        // A claim may name any volume. Only the volume says whose it was.
-        let was_bound = |volume: &Value| {
-            let bound = PersistentVolume::of(volume).spec().claim_ref();
-            bound.namespace() == key.namespace && bound.name() == key.name
-        };
-        match self.past.volumes.get(&name) {
-            Some(volume) if !was_bound(volume) => {}
-            None => {
-                let why =
-                    format!("you may not see its past; {key} stays Pending until an administrator repeats this undo");
-                self.plan.notes.push((volume_key, why));
-            }
-            Some(volume) if kinds::is_destroyed_with_claim(volume) => {
-                kinds::forget_volume(claim);
-                self.plan
-                    .notes
-                    .push((volume_key, format!("its provisioner deletes the data; {key} gets an empty volume")));
-            }
-            Some(volume) => {
-                self.plan.steps.push(Step { key: volume_key, object: volume.clone(), action: Action::Reserve })
-            }
-        }
+        Ok(())
     }
 
-    /// Gives their owners back to the dependents that a deletion has left alive.
-    fn link_orphans(&mut self) {
-        // An undo that was interrupted has created the owner.
-        let is_restored = |uid: &String| self.lives[uid.as_str()].changes[0].is_by_undo();
-        for life in self.lives.values().filter(|life| life.is_alive()) {
-            let now = meta(&life.last.object).owner_references();
-            let has_controller = now.iter().any(|owner| owner.controller() == Some(true));
-            let former = life.changes.iter().filter(|change| change.is_by_system()).flat_map(|change| {
-                meta(&change.previous).owner_references().iter().filter(|owner| {
-                    self.lost.get(owner.uid()).is_some_and(|lost| lost.cause <= change.revision)
-                        && self.plan.successors.get(owner.uid()).is_none_or(is_restored)
-                        && now.iter().all(|present| present.uid() != self.successor(owner))
-                        && (!has_controller || owner.controller() != Some(true))
-                        && owners(&change.object).all(|kept| kept != owner.uid())
-                })
+    /// Deletes what the chosen changes created, unless that would take data or another person's work with it.
+    async fn plan_deletions(&self, plan: &mut Plan) -> Result<(), Error> {
+        let is_foreign = |it: &&Change| !self.choice.has(it) && !it.is_by_undo() && !it.is_deletion() && it.is_work();
+        let unwanted = self.target.iter().filter(|(_, wanted)| wanted.goal == Goal::Absent);
+        let mut created: Vec<(&Change, &Value)> = unwanted
+            .filter_map(|(key, it)| Some((self.log.creation(key, it.since)?, self.log.present(key)?)))
+            .collect();
+        if created.is_empty() {
+            return Ok(());
+        }
+        created.sort_by_key(|(creation, _)| Reverse(creation.revision));
+        let foreign: Vec<&Change> = self.log.by_key.values().flatten().filter(is_foreign).collect();
+        let mut holders_by_namespace = BTreeMap::new();
+        for (creation, live) in created {
+            let key = &creation.key;
+            if self.choice.is_exact && kinds::has_controller(live)
+                || creation.is_by_system() && !self.choice.has(creation)
+            {
+                continue;
+            }
+            if is_terminating(live) {
+                plan.awaited.push((key.clone(), STILL_DELETING.to_owned()));
+                continue;
+            }
+            if !holders_by_namespace.contains_key(key.home()) {
+                holders_by_namespace
+                    .insert(key.home(), volumes::holders_of_data(self.api, &self.log, key.home()).await?);
+            }
+            let work = foreign.iter().find(|it| {
+                it.revision >= creation.revision
+                    && (it.key == *key
+                        || key.contains(&it.key)
+                        || owners::uids(&it.object).any(|uid| uid == creation.uid))
             });
-            let former: Vec<OwnerReference> = former.cloned().collect();
-            if !former.is_empty() {
-                self.plan.steps.push(Step {
-                    key: life.key.clone(),
-                    object: life.last.object.clone(),
-                    action: Action::Link(former),
-                });
+            let data = match &holders_by_namespace[key.home()] {
+                _ if key.is(VOLUMES) => {
+                    (!volumes::claim_of(live).name.is_empty()).then(|| format!("{:#}", volumes::claim_of(live)))
+                }
+                Some(holders) => {
+                    holders.iter().find(|(it, _)| *it == key || key.contains(it)).map(|(_, claim)| format!("{claim:#}"))
+                }
+                None => (key.is_container() || key.is(STATEFUL_SETS) || key.is(CLAIMS) || key.is_custom())
+                    .then(|| "claims that you may not list".to_owned()),
+            };
+            let why = match (work, data) {
+                (Some(work), _) => format!("{} has {} {} since", work.user, work.verb(), work.key),
+                (_, Some(claim)) => format!("undo never deletes the data of {claim}"),
+                _ if self.choice.is_exact && creation.is_by_undo() => "an undo has restored it since".to_owned(),
+                _ if self.is_in_newer_namespace(key, self.target[key].since) && self.choice.is_exact => {
+                    "it is in a newer namespace".to_owned()
+                }
+                _ => {
+                    plan.add(key, Action::Delete, live, Vec::new());
+                    continue;
+                }
+            };
+            plan.fail(
+                key,
+                format!(
+                    "not deleted: {why}; delete it yourself, or keep it with --exclude {}",
+                    quoted(&key.to_string())
+                ),
+            );
+        }
+        Ok(())
+    }
+
+    /// A new namespace of the same name may be another tenant's, who must not get the old one's Secrets and volumes.
+    fn is_in_newer_namespace(&self, key: &Key, since: u64) -> bool {
+        let namespace = Key::core(NAMESPACES, "", key.home());
+        let Some(creation) = self.log.creation(&namespace, since) else { return false };
+        // A client chooses its own name, but not its user.
+        let is_trusted = creation.is_by_undo() && creation.user == self.choice.caller
+            || self.own_namespaces.contains(&creation.uid)
+            || !self.choice.is_exact && self.choice.has(creation)
+            || self.choice.accepts_newer_namespace;
+        !is_trusted && !self.log.is_deleted(&namespace)
+    }
+
+    async fn plan_object(&self, key: &Key, wanted: &Wanted, plan: &mut Plan) -> Result<(), Error> {
+        let live = self.log.present(key).cloned().unwrap_or_default();
+        let is_same = is_alive(&live) && meta(&live).uid() == meta(&wanted.object).uid();
+        if !is_same && self.is_skipped(key, wanted, &live, plan) {
+            return Ok(());
+        }
+        let namespace = Key::core(NAMESPACES, "", &key.namespace);
+        if self.log.of(key).iter().any(|change| change.is_unreadable) {
+            plan.fail(key, "its past cannot be read: its encryption key is gone, or its API version is not served");
+        } else if self.is_in_newer_namespace(key, wanted.since) {
+            let advice = "if it belongs to the same people, add --into-newer-namespace";
+            plan.fail(key, format!("the namespace {} has been created again since; {advice}", key.home()));
+        } else if self.log.is_deleted(&namespace) && !self.is_restored(&namespace) {
+            plan.fail(key, format!("its namespace is deleted; first run: trireme undo {namespace}"));
+        } else if !is_alive(&live) && wanted.goal != Goal::Whole {
+            plan.fail(key, "it has been deleted since; undo that first");
+        } else if key.is(CLAIMS) && wanted.goal == Goal::Whole && volumes::is_bound_claim(&wanted.object) {
+            self.plan_claim(key, wanted, &live, plan).await?;
+        } else if is_alive(&live) {
+            self.plan_update(key, wanted, &live, plan).await?;
+        } else {
+            self.plan_creation(key, wanted, &live, plan).await?;
+        }
+        Ok(())
+    }
+
+    fn is_named(&self, key: &Key) -> bool {
+        !self.choice.is_exact && self.log.of(key).iter().any(|change| self.choice.has(change))
+    }
+
+    /// Whether a deleted object stays deleted on purpose.
+    fn is_skipped(&self, key: &Key, wanted: &Wanted, live: &Value, plan: &mut Plan) -> bool {
+        let object = &wanted.object;
+        if kinds::is_derived(key, object) {
+            let set =
+                self.restored_owner(wanted).filter(|(owner, _)| owner.is(STATEFUL_SETS) && self.log.is_deleted(owner));
+            if self.is_named(key) {
+                plan.warn(key, "not restored: a controller creates it again");
+            }
+            return is_alive(live)
+                || !key.is("pods")
+                || !set.is_some_and(|(_, set)| status::is_held_back(object, &set.object));
+        }
+        let has_completed =
+            self.log.since(key, wanted.since).iter().any(|change| kinds::is_complete_job(key, &change.previous));
+        if !is_alive(live) && (has_completed || kinds::has_finished(key, object)) {
+            plan.warn(key, "not restored: it had finished, and would run again");
+            return true;
+        }
+        let is_dropped_by_owner =
+            kinds::is_revision(key, object) && !is_alive(live) && self.log.creation(key, wanted.since).is_some();
+        is_dropped_by_owner || wanted.goal == Goal::Owners
+    }
+
+    async fn plan_creation(&self, key: &Key, wanted: &Wanted, live: &Value, plan: &mut Plan) -> Result<(), Error> {
+        if let Some(owner) = owners::former(key, wanted).first()
+            && self.restored_owner(wanted).is_none()
+            && owners::wanted(self.api, &self.resources, key, wanted, &Value::Null).await?.is_empty()
+        {
+            let why = format!(
+                "not restored: its owner {}/{} is deleted; undo that",
+                owner.kind().to_lowercase(),
+                owner.name()
+            );
+            if self.is_named(key) {
+                plan.fail(key, why)
+            } else {
+                plan.warn(key, why)
+            }
+            return Ok(());
+        }
+        if is_terminating(live) {
+            plan.deleting.push((key.clone(), STILL_DELETING.to_owned()));
+        } else if key.is(VOLUMES)
+            && let Some(removal) = self.log.of(key).last().filter(|it| volumes::is_released(&it.previous))
+            && let Some(why) = volumes::data_loss(self.api, &removal.previous).await?
+        {
+            plan.fail(key, format!("{why}; restore it from a backup"));
+            return Ok(());
+        }
+        plan.add(key, Action::Restore, &Value::Null, Vec::new());
+        Ok(())
+    }
+
+    /// A claim's volume as it was; `null` if the user may not see it.
+    pub(crate) async fn old_volume(&self, claim: &Wanted) -> Result<Value, Error> {
+        let path = format!("/trireme/at/{}{}", claim.since - 1, volumes::key_of(&claim.object).path("v1"));
+        Ok(self.api.find_visible(&path).await?.unwrap_or_default())
+    }
+
+    async fn plan_claim(&self, key: &Key, wanted: &Wanted, live: &Value, plan: &mut Plan) -> Result<(), Error> {
+        let volume = volumes::name(&wanted.object);
+        let mut details = vec![format!("with its volume {volume}")];
+        let later = self.log.since(key, wanted.since).iter().map(|change| volumes::name(&change.object));
+        let newer: BTreeSet<&str> = later.filter(|name| !["", volume].contains(name)).collect();
+        if newer.contains(volumes::name(live)) {
+            details.push(format!("its pods restart, and the newer volume {} is kept", volumes::name(live)));
+        } else if is_terminating(live) {
+            self.plan_retention(live, plan).await?;
+        }
+        match volumes::next(self.api, key, &wanted.object, &self.old_volume(wanted).await?).await? {
+            Next::Done if is_alive(live) && volumes::name(live) == volume => {
+                for name in newer {
+                    plan.warn(
+                        key,
+                        format!(
+                            "what was written in between is on the volume {name}; delete that when you do not need it"
+                        ),
+                    );
+                }
+                self.plan_update(key, wanted, live, plan).await?;
+            }
+            Next::Done | Next::Binding => {
+                plan.awaited.push((key.clone(), format!("it is not bound to {volume} yet; see its events")))
+            }
+            Next::Pending(why) => plan.fail(key, why),
+            Next::Refuse(why) => {
+                plan.fail(key, why);
+                plan.unsafe_claims.push(key.clone());
+            }
+            Next::CreateClaim(Some(why)) => {
+                plan.fail(key, why);
+                plan.add(key, Action::Restore, live, vec!["it stays Pending".to_owned()]);
+            }
+            _ => plan.add(key, Action::Bind, live, details),
+        }
+        Ok(())
+    }
+
+    async fn plan_update(&self, key: &Key, wanted: &Wanted, live: &Value, plan: &mut Plan) -> Result<(), Error> {
+        let earlier = &wanted.object;
+        let creation = if wanted.goal == Goal::Whole { self.log.creation(key, wanted.since) } else { None };
+        if let Some(creation) = creation {
+            if status::is_awaited(key, live, earlier) {
+                plan.awaited.push((key.clone(), "its controller has not seen it yet".to_owned()));
+                return Ok(());
+            }
+            if creation.is_by_undo() && status::is_missing(key, live, earlier) {
+                plan.add(key, Action::Status, live, Vec::new());
+                return Ok(());
+            }
+            self.check_replacement(creation, wanted, live, plan).await?;
+        }
+        // The owner decides a revision's number and replicas.
+        if creation.is_none() && !wanted.is_exact || !kinds::is_revision(key, earlier) {
+            let (reverted, kept) = wanted.applied_to(key, live);
+            if !kept.is_empty() {
+                let advice = format!(
+                    "to set the whole object back, run: trireme undo {} --to {}",
+                    key.arguments(),
+                    wanted.since - 1
+                );
+                plan.fail(key, format!("changed since: {}; {advice}", kept.join(", ")));
+            }
+            if reverted != *live {
+                if volumes::update_deletes_data(key, live, &reverted) {
+                    plan.fail(key, "not reverted: a controller would delete volumes; set its policy to Retain, or change it yourself");
+                } else {
+                    plan.add(key, Action::Revert, live, diff::lines(key, live, &reverted, false));
+                }
+                return Ok(());
+            }
+        }
+        let owners = owners::wanted(self.api, &self.resources, key, wanted, live).await?;
+        if owners != meta(live).owner_references().as_slice() || managers::has_undo(live) {
+            plan.add(key, Action::Link, live, Vec::new());
+        }
+        Ok(())
+    }
+
+    /// Notes how an object that was created again differs in what an undo does not set.
+    async fn check_replacement(
+        &self,
+        creation: &Change,
+        wanted: &Wanted,
+        live: &Value,
+        plan: &mut Plan,
+    ) -> Result<(), Error> {
+        let key = &creation.key;
+        let is_foreign = |it: &&Change| !it.is_by_undo() && !self.choice.has(it) && it.is_work();
+        if let Some(work) = self.log.since(key, creation.revision + 1).iter().rfind(is_foreign) {
+            plan.warn(key, format!("{} has changed it since it came back", work.user));
+        }
+        if key.is("services") {
+            kinds::lost_allocations(&wanted.object, live).into_iter().for_each(|loss| plan.warn(key, loss));
+        }
+        if key.is(VOLUMES)
+            && volumes::is_bound(&wanted.object)
+            && let Some(claim) = self.api.find_visible(&volumes::claim_of(&wanted.object).path("v1")).await?
+            && volumes::name(&claim) == key.name
+            && !(volumes::is_bound(live) && volumes::is_bound_claim(&claim))
+        {
+            plan.awaited.push((key.clone(), "its claim is not bound again yet".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Notes what may belong to the target and is not in it.
+    fn note_gaps(&self, plan: &mut Plan) {
+        for (key, wanted) in self.target.iter().filter(|(_, wanted)| wanted.goal == Goal::Whole) {
+            let removal = self.log.since(key, wanted.since).iter().find(|change| change.object.is_null());
+            let cleanup = wanted.since..removal.map_or(u64::MAX, |change| change.revision);
+            let users = self.finalizing_users(key, wanted);
+            if users.is_empty() {
+                continue;
+            }
+            let others = self
+                .log
+                .by_key
+                .values()
+                .flatten()
+                .filter(|it| cleanup.contains(&it.revision) && users.contains(&it.user));
+            for other in others.filter(|it| {
+                it.is_deletion()
+                    && self.log.is_deleted(&it.key)
+                    && !self.target.contains_key(&it.key)
+                    && !self.choice.excludes(&it.key)
+            }) {
+                let advice = format!(
+                    "restore it with: trireme undo --revision {}; or add --exclude {}",
+                    other.revision,
+                    quoted(&other.key.to_string())
+                );
+                plan.fail(&other.key, format!("{} deleted it while finalizing {key}; {advice}", other.user));
+            }
+        }
+        for (key, revision) in self.log.purged.iter().filter(|(key, _)| !self.choice.excludes(key) && !key.is("pods")) {
+            let why = format!("its changes up to revision {revision} are purged, and cannot be undone");
+            if self.target.contains_key(key) || self.is_restored(&Key::core(NAMESPACES, "", &key.namespace)) {
+                plan.fail(key, format!("{why}; check it, and leave it out with --exclude"));
+            } else {
+                plan.warn(key, why);
             }
         }
     }
-}
-
-/// Why pods of a ReplicaSet and the like are not restored. It is said only of an object that the user has named.
-const DERIVED: &str = "a controller makes it again";
-
-/// Why an object is left alone whose versions cannot be read.
-const UNREADABLE: &str = "its past is purged, or its encryption key is gone";
-
-/// Whether a change has left all as it was, but for the status.
-pub fn is_noise(change: &Change) -> bool {
-    change.verb() == "removed"
-        || change.verb() == "changed" && diff::lines(&change.key, &change.previous, &change.object, false).is_empty()
-}
-
-fn changed_since(key: &Key, fields: &[String]) -> Option<(Key, String)> {
-    (!fields.is_empty()).then(|| (key.clone(), format!("changed since: {}", fields.join(", "))))
 }

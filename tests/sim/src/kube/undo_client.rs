@@ -8,11 +8,13 @@ use api_json::{Value, json};
 use api_kinds::registry;
 use api_rest::loopback::{Address, Caller, Verb};
 use api_rest::{Config, Identity};
+use api_types::meta::APIResource;
+use api_types::typed;
 use raft_state::Snapshot;
 use raft_state::object_history::{HistoryReader, PastVersion, Scope};
 use raft_state::store::{BoxFuture, ReadLevel, Store};
 use tests_solo::TestKeyring;
-use trireme_undo::api::{Api, Error, Request};
+use trireme_undo::api::{Api, Changes, Error, Request, Resource};
 use trireme_undo::change::{Change, Key, meta};
 
 use crate::common::cluster::Cluster;
@@ -161,22 +163,30 @@ impl Api for UndoClient {
         Box::pin(self.serve(path, request))
     }
 
-    fn changes_since<'a>(&'a self, key: &'a Key, revision: u64) -> BoxFuture<'a, Result<Vec<Change>>> {
+    fn changes_since<'a>(
+        &'a self,
+        key: &'a Key,
+        _user: &'a str,
+        revision: u64,
+    ) -> BoxFuture<'a, Result<Changes, Error>> {
         Box::pin(async move {
             let store = self.member()?;
-            let live = store.read(ReadLevel::Linearizable, self.deadline()).await?;
+            let live = store.read(ReadLevel::Linearizable, self.deadline()).await.map_err(unanswered)?;
             let mut found = Ok(Vec::new());
             store.history_table().ok_or_else(|| unanswered("the member has stopped"))?.read(&mut |rows| {
                 let mut reader = HistoryReader::new(rows, &live).expect("memory is readable");
-                found = changes(&mut reader, &key.namespace, revision);
+                found = changes(&mut reader, key.home(), revision);
             });
-            found
+            Ok((found.map_err(unanswered)?, live.revision()))
         })
     }
 
-    fn collections<'a>(&'a self, namespace: &'a str) -> BoxFuture<'a, Result<Vec<(Key, String)>>> {
-        let collections = RESOURCES.map(|resource| (key(resource, namespace, ""), resource.1.to_owned()));
-        Box::pin(async { Ok(collections.into()) })
+    fn resources(&self) -> BoxFuture<'_, Result<Vec<Resource>, Error>> {
+        let resources = RESOURCES.map(|(name, api_version, kind)| Resource {
+            api_versions: vec![api_version.to_owned()],
+            about: typed!(APIResource { name, kind, namespaced: true, verbs: ["delete"] }),
+        });
+        Box::pin(async { Ok(resources.into()) })
     }
 
     fn now(&self) -> Duration {

@@ -10,7 +10,7 @@ use api_json::{Value, json};
 use raft_state::{Command, HistoryCommand};
 use trireme_undo::api::{Api, Request};
 use trireme_undo::change::{Key, NAMESPACES, is_terminating, meta};
-use trireme_undo::{apply, settled_plan};
+use trireme_undo::{Choice, Undo};
 
 use super::objects::propose;
 use crate::common::cluster::Cluster;
@@ -138,12 +138,12 @@ impl User {
     }
 
     async fn undo(&self, namespace: &str, deleted: &Key) -> Result<()> {
-        let changes = self.undo.changes_since(&Key::core("", namespace, ""), 0).await?;
+        let (changes, _) = self.undo.changes_since(&Key::core("", namespace, ""), "", 0).await?;
         let chosen = changes.into_iter().find(|change| change.key == *deleted && change.is_deletion());
-        let chosen = [chosen.context("the history lacks the deletion")?];
-        let plan = settled_plan(&self.undo, &chosen, Some(TIMEOUT)).await?;
-        let failures = apply(&self.undo, &plan, TIMEOUT).await;
-        ensure!(failures == 0, "{failures} steps have failed");
+        let changes = vec![chosen.context("the history lacks the deletion")?];
+        let mut undo = Undo::new(&self.undo, Choice { changes, caller: "jane".to_owned(), ..Choice::default() });
+        let result = Box::pin(undo.converge(TIMEOUT)).await?;
+        ensure!(result.problems.is_empty(), "not undone: {:?}", result.problems);
         Ok(())
     }
 

@@ -1,5 +1,8 @@
 //! `trireme history`, `undo`, `fork` and `kubeconfig --at` on real processes.
 
+#[path = "accidents.rs"]
+mod accidents;
+
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, ErrorKind};
 use std::net::TcpListener;
@@ -44,7 +47,10 @@ struct Shell {
 
 impl Shell {
     fn start(nodes: usize) -> Result<Self> {
-        let cluster = Cluster::up(1, nodes)?;
+        Self::of(Cluster::up(1, nodes)?)
+    }
+
+    fn of(cluster: Cluster) -> Result<Self> {
         let bin = cluster.dir().join("bin");
         std::fs::create_dir(&bin)?;
         for name in ["trireme", "kubectl-trireme"] {
@@ -182,7 +188,7 @@ fn a_deleted_namespace_comes_back_equal() -> Result<()> {
         &["To undo: admin deleted namespaces/shop", "services/web in shop: restored\n"],
     );
     shell.wait_for_objects(&before)?;
-    shell.says("! trireme undo namespace/shop --yes", &["its last change is its creation"]);
+    shell.says("trireme undo namespace/shop --yes", &["There is nothing to do"]);
     // The field managers are back: another value of a field is no conflict.
     shell.run(&format!("sed s/red/blue/ {SHOP} | sed s/nginx:1/nginx:2/ | kubectl apply --server-side -f -"))?;
     shell.says("trireme undo -n shop configmap settings --yes", &["- data.colour: \"blue\"", "+ data.colour: \"red\""]);
@@ -202,7 +208,7 @@ fn a_deleted_namespace_comes_back_equal() -> Result<()> {
         "kubectl -n shop delete service web; kubectl create service clusterip other --tcp=80 --clusterip={}",
         service["clusterIP"]
     ))?;
-    shell.says("trireme undo -n shop svc/web --yes", &["restored with a new address: its own is taken"]);
+    shell.says("trireme undo -n shop svc/web --yes", &["it has the new address"]);
     assert_eq!(shell.json("kubectl -n shop get service web -o json")?["spec"]["ports"], service["ports"]);
     check_fork(&shell, &moment, &before, &webhook)
 }
@@ -297,7 +303,7 @@ fn changes_are_shown_and_undone_with_the_callers_rights() -> Result<()> {
     shell.until(&format!("! kubectl {JANE} auth can-i delete configmaps"))?;
     shell.says(
         &format!("! {undo} --yes"),
-        &["configmaps/extra in default: FAILED", "forbidden", "1 of 2 steps have failed"],
+        &["configmaps/extra in default: FAILED", "forbidden", "the undo is not complete"],
     );
     assert_eq!(shell.json("kubectl get configmap settings -o json")?["data"], json!({"a": "3", "b": "1"}));
     shell.says("kubectl get configmap extra; trireme history cm settings --brief", &["trireme-undo/"]);
@@ -308,5 +314,36 @@ fn changes_are_shown_and_undone_with_the_callers_rights() -> Result<()> {
             .says("trireme history purge secret/login --yes; trireme history secret/login", &["is removed"])
             .contains("created")
     );
+    Ok(())
+}
+
+#[test]
+fn a_flood_of_writes_costs_only_its_own_history() -> Result<()> {
+    if tests_skip::lacks(&["kubectl"]) {
+        return Ok(());
+    }
+    let shell = Shell::of(Cluster::with_variables(1, 0, &[("TRIREME_HISTORY_BYTES", "2000000")])?)?;
+    shell.run(
+        "kubectl create configmap settings; kubectl delete configmap settings
+        kubectl create namespace tenant
+        kubectl -n tenant create configmap trace; kubectl -n tenant delete configmap trace
+        head -c 300000 /dev/urandom >large; kubectl -n tenant create secret generic busy --from-file=large",
+    )?;
+    let moment = shell.revision()?;
+    shell.run("for n in $(seq 8); do kubectl -n tenant label secret busy n=$n --overwrite; done")?;
+    shell.until("trireme history -n tenant secret/busy | grep 'are purged'")?;
+    shell.run("trireme undo cm/settings --yes; kubectl get configmap settings")?;
+    shell.says(
+        "trireme history -n tenant --no-controllers",
+        &["admin deleted configmaps/trace", "+ metadata.labels.n: \"8\""],
+    );
+    shell.says(
+        &format!("! trireme undo -n tenant --to {moment} --yes"),
+        &["secrets/busy in tenant: its history is purged"],
+    );
+    shell.says(&format!("kubectl get --raw /trireme/at/{moment}/api/v1/secrets"), &["1 objects may be missing"]);
+    shell.says("trireme top --once", &["of 2 MiB, reaching back"]);
+    shell.until("kubectl get --raw /metrics | grep -E '^trireme_history_size_bytes 1[0-9]{6}$'")?;
+    assert_eq!(shell.json("kubectl get --raw '/trireme/v1/history?namespace=tenant&group=apps'")?["items"], json!([]));
     Ok(())
 }

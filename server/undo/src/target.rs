@@ -1,0 +1,238 @@
+//! The target of an undo: a pure function from the history and a choice to the objects that the user wants.
+//!
+//! It has the objects of the chosen changes, and those that controllers have deleted or orphaned in reaction. Objects count by name,
+//! so the target stays the same when one is created again, whoever creates it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use api_json::Value;
+use api_types::View;
+use api_types::meta::{ObjectMeta, OwnerReference};
+use planted_bugs::planted;
+
+use crate::change::{CLAIMS, Change, Key, STATEFUL_SETS, is_alive, meta, meta_mut};
+use crate::choice::Choice;
+use crate::diff::{self, Edit};
+use crate::log::Log;
+use crate::{finalizers, kinds, owners, volumes};
+
+pub type Target = BTreeMap<Key, Wanted>;
+
+/// How much of an object's earlier state is wanted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// It did not exist.
+    Absent,
+    /// The object, which is created if it is missing.
+    Whole,
+    /// The fields that the chosen changes wrote.
+    Fields,
+    /// The owners that it has lost.
+    Owners,
+}
+
+#[derive(Clone, Debug)]
+pub struct Wanted {
+    pub goal: Goal,
+    /// As it was; `null` if it did not exist.
+    pub object: Value,
+    /// The revision before which it was so.
+    pub since: u64,
+    /// The chosen updates, and the step from the object to one that has replaced it.
+    pub edits: Vec<Edit>,
+    /// Whether every field returns, whoever changed it.
+    pub is_exact: bool,
+}
+
+impl Wanted {
+    fn new(goal: Goal, object: Value, since: u64) -> Self {
+        Self { goal, object, since, edits: Vec::new(), is_exact: false }
+    }
+
+    /// The live object with the wanted values, and the fields that keep a later value of somebody else.
+    pub fn applied_to(&self, key: &Key, live: &Value) -> (Value, Vec<String>) {
+        let whole = Edit { before: self.object.clone(), after: live.clone() };
+        let edits = if self.is_exact { std::slice::from_ref(&whole) } else { &self.edits };
+        let edits: Vec<Edit> = edits.iter().map(|edit| kinds::revertible(key, edit, self.is_exact)).collect();
+        let mut object = live.clone();
+        let taints = kinds::take_condition_taints(key, &mut object);
+        let unchanged = object.clone();
+        let mut kept = diff::revert(&mut object, &edits);
+        let different = diff::fields(&self.object, &object);
+        kept.retain(|field| different.iter().any(|other| other.starts_with(field) || field.starts_with(other)));
+        if object == unchanged {
+            return (live.clone(), kept);
+        }
+        kinds::add_taints(&mut object, taints);
+        (object, kept)
+    }
+}
+
+struct Resolver<'a> {
+    log: &'a Log,
+    choice: &'a Choice,
+    target: Target,
+}
+
+pub fn resolve(log: &Log, choice: &Choice) -> Target {
+    let mut resolver = Resolver { log, choice, target: Target::new() };
+    resolver.add_chosen();
+    resolver.add_deleted();
+    resolver.add_claims();
+    resolver.add_orphans();
+    resolver.target
+}
+
+impl Resolver<'_> {
+    fn cause(&self, change: &Change) -> u64 {
+        if self.choice.is_exact { self.choice.first_revision() } else { change.revision }
+    }
+
+    fn edits(&self, changes: &[Change]) -> Vec<Edit> {
+        let updates = changes.iter().filter(|it| it.is_update() && is_alive(&it.object) && self.choice.has(it));
+        updates.map(|it| Edit { before: it.previous.clone(), after: it.object.clone() }).collect()
+    }
+
+    fn add_chosen(&mut self) {
+        for (key, changes) in &self.log.by_key {
+            let Some(first) = changes.iter().find(|change| self.choice.has(change)) else { continue };
+            let since = self.cause(first);
+            let object = self.log.since(key, since)[0].previous.clone();
+            let goal = if is_alive(&object) { Goal::Fields } else { Goal::Absent };
+            let wanted = Wanted::new(goal, object, since);
+            self.target
+                .insert(key.clone(), Wanted { edits: self.edits(changes), is_exact: self.choice.is_exact, ..wanted });
+        }
+    }
+
+    /// Wants an object whole, as it was before a revision. Returns whether that is new.
+    fn add_whole(&mut self, key: &Key, cause: u64) -> bool {
+        let later = self.log.since(key, cause);
+        let Some(mut object) = later.first().map(|change| change.previous.clone()) else { return false };
+        let known = self.target.get(key);
+        // A claim outlasts its deletion for as long as a pod uses it.
+        let existed = is_alive(&object) || key.is(CLAIMS) && !object.is_null();
+        let is_decided =
+            known.is_some_and(|known| known.goal == Goal::Whole && known.since <= cause || known.object.is_null());
+        if !existed || is_decided || self.choice.excludes(key) {
+            return false;
+        }
+        meta_mut(&mut object).remove(ObjectMeta::DELETION_TIMESTAMP);
+        meta_mut(&mut object).remove(ObjectMeta::DELETION_GRACE_PERIOD_SECONDS);
+        let changes = self.log.of(key);
+        let earlier = self.edits(&changes[..changes.len() - later.len()]);
+        diff::revert(&mut object, &earlier);
+        if let Some(first) = earlier.first() {
+            meta_mut(&mut object).copy_from(meta(&first.before), ObjectMeta::MANAGED_FIELDS);
+        }
+        let edits = match self.log.creation(key, cause) {
+            Some(creation) => {
+                let replacement = Edit { before: object.clone(), after: creation.object.clone() };
+                [vec![replacement], self.edits(self.log.since(key, creation.revision))].concat()
+            }
+            None => self.edits(changes),
+        };
+        let wanted = Wanted { edits, is_exact: self.choice.is_exact, ..Wanted::new(Goal::Whole, object, cause) };
+        self.target.insert(key.clone(), wanted);
+        true
+    }
+
+    /// Adds the objects whose deletion is chosen, and all that went with them.
+    fn add_deleted(&mut self) {
+        let log = self.log;
+        let deletions: Vec<&Change> = log.by_key.values().flatten().filter(|change| change.is_deletion()).collect();
+        let mut dependents: BTreeMap<&str, Vec<&Change>> = BTreeMap::new();
+        // What a person has deleted in the meantime was not meant to stay. An operator may delete its own dependents.
+        for deletion in deletions.iter().filter(|it| it.is_by_program() && !planted!(UndoForgetsDependents)) {
+            owners::uids(&deletion.previous).for_each(|owner| dependents.entry(owner).or_default().push(deletion));
+        }
+        let by_operators: Vec<&Change> = deletions
+            .iter()
+            .copied()
+            .filter(|it| it.is_by_program() && !it.is_by_system() && !self.choice.has(it))
+            .collect();
+        let mut queue: Vec<(&Change, u64)> =
+            deletions.iter().filter(|it| self.choice.has(it)).map(|it| (*it, self.cause(it))).collect();
+        // The earliest cause is taken first, and decides the version.
+        queue.sort_by_key(|(deletion, _)| Reverse(deletion.revision));
+        while let Some((deletion, cause)) = queue.pop() {
+            let key = &deletion.key;
+            if deletion.revision < cause || !self.add_whole(key, cause) {
+                continue;
+            }
+            let mut reactions = dependents.remove(deletion.uid.as_str()).unwrap_or_default();
+            if key.is("services") {
+                let endpoints = log.since(&Key::core("endpoints", &key.namespace, &key.name), cause);
+                reactions.extend(endpoints.iter().find(|change| change.is_deletion()));
+            }
+            // Some operators clean up by label, without owner references or a finalizer.
+            if key.is_custom() {
+                let end = log.creation(key, cause).map_or(u64::MAX, |change| change.revision);
+                reactions.extend(by_operators.iter().filter(|other| {
+                    other.revision < end
+                        && other.key.namespace == key.namespace
+                        && finalizers::names(&other.previous, &key.name)
+                }));
+            }
+            let finalizing = finalizers::finalizing_users(log, deletion);
+            if key.is_container() || !finalizing.is_empty() {
+                let removal = log.since(key, deletion.revision).iter().find(|change| change.object.is_null());
+                let end = removal.map_or(u64::MAX, |change| change.revision);
+                reactions.extend(deletions.iter().filter(|other| {
+                    let is_cleanup =
+                        finalizing.contains(&other.user.as_str()) && finalizers::names(&other.previous, &key.name);
+                    other.revision <= end && (key.contains(&other.key) || is_cleanup)
+                }));
+            }
+            queue.extend(reactions.into_iter().map(|reaction| (reaction, cause)));
+        }
+    }
+
+    /// Adds the deleted claims of StatefulSets that get pods back, themselves or through their operator: they would make empty ones.
+    fn add_claims(&mut self) {
+        let log = self.log;
+        for set in log.by_key.keys().filter(|key| key.is(STATEFUL_SETS)) {
+            let owner_keys = owners::uids(&log.of(set)[0].previous).filter_map(|uid| log.keys.get(uid));
+            let Some(wanted) = [set].into_iter().chain(owner_keys).find_map(|key| self.target.get(key)) else {
+                continue;
+            };
+            let since = log
+                .of(set)
+                .iter()
+                .find(|it| self.choice.has(it))
+                .map_or(wanted.since, |it| it.revision.min(wanted.since));
+            let is_own_edit = self.target.get(set).is_some_and(|own| own.goal == Goal::Fields && !own.is_exact);
+            let changes = log.since(set, since);
+            if !changes.iter().any(|change| volumes::removes_pods(change) && (!is_own_edit || self.choice.has(change)))
+            {
+                continue;
+            }
+            for claim in log.by_key.keys().filter(|key| volumes::is_claim_of(&changes[0].previous, key)) {
+                if log.since(claim, since).iter().any(|it| !is_alive(&it.object) || owners::has_pod(&it.object)) {
+                    self.add_whole(claim, since);
+                }
+            }
+        }
+    }
+
+    /// Adds the dependents that have outlived a deleted owner.
+    fn add_orphans(&mut self) {
+        for (key, changes) in self.log.by_key.iter().filter(|(key, _)| !self.choice.excludes(key)) {
+            let is_lost = |change: &Change, owner: &OwnerReference| {
+                let wanted = self.log.keys.get(owner.uid()).and_then(|owner| self.target.get(owner));
+                wanted.is_some_and(|wanted| wanted.goal == Goal::Whole && wanted.since <= change.revision)
+                    && owners::uids(&change.object).all(|kept| kept != owner.uid())
+            };
+            let mut updates = changes.iter().filter(|change| change.is_update() && change.is_by_system());
+            let orphaning =
+                updates.find(|it| meta(&it.previous).owner_references().iter().any(|owner| is_lost(it, owner)));
+            let Some(orphaning) = orphaning.filter(|it| !kinds::is_derived(key, &it.previous)) else { continue };
+            let new = || Wanted::new(Goal::Owners, orphaning.previous.clone(), orphaning.revision);
+            let wanted = self.target.entry(key.clone()).or_insert_with(new);
+            if wanted.goal == Goal::Fields {
+                wanted.edits.push(Edit { before: orphaning.previous.clone(), after: orphaning.object.clone() });
+            }
+        }
+    }
+}

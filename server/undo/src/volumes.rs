@@ -1,0 +1,283 @@
+//! Claims and their volumes. A claim returns with its old volume, or stays Pending; no step deletes a volume's data.
+//!
+//! [`next`] derives each write from the live objects, so an interrupted undo continues anywhere.
+
+use std::collections::BTreeMap;
+
+use api_json::Value;
+use api_types::View;
+use api_types::apps::StatefulSet;
+use api_types::core::PersistentVolumeReclaimPolicy::{Delete, Retain};
+use api_types::core::{
+    Node, ObjectReference, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimPhase, PersistentVolumePhase,
+    Pod,
+};
+
+use crate::api::{Api, Error};
+use crate::change::{CLAIMS, Change, Key, STATEFUL_SETS, VOLUMES, is_alive, is_terminating, meta, meta_mut};
+use crate::log::Log;
+use crate::{kinds, owners};
+
+/// The annotation of a volume that is retained only until its claim is back.
+const RETAINED: &str = "trireme.io/retained-by-undo";
+/// The provisioner whose nodes keep the data of deleted volumes.
+const LOCAL_PATH: &str = "trireme.io/local-path";
+/// The finalizer that keeps a claim while a pod uses it.
+const PROTECTION: &str = "kubernetes.io/pvc-protection";
+
+/// What a claim needs next.
+pub enum Next {
+    Done,
+    /// The claim names its volume, so nothing can give it another.
+    Binding,
+    /// A deletion has to end first.
+    Wait(String),
+    /// The claim names a volume that it cannot have.
+    Pending(String),
+    /// The claim cannot be replaced.
+    Refuse(String),
+    /// With the reason why it will stay Pending, if it will.
+    CreateClaim(Option<String>),
+    CreateVolume(Key, Value),
+    Update(Key, Value),
+    Delete(Key, Value),
+}
+
+pub fn name(claim: &Value) -> &str {
+    PersistentVolumeClaim::of(claim).spec().volume_name()
+}
+
+pub fn key_of(claim: &Value) -> Key {
+    Key::core(VOLUMES, "", name(claim))
+}
+
+pub fn is_bound_claim(claim: &Value) -> bool {
+    PersistentVolumeClaim::of(claim).status().phase() == Some(PersistentVolumeClaimPhase::Bound)
+}
+
+pub fn is_bound(volume: &Value) -> bool {
+    PersistentVolume::of(volume).status().phase() == Some(PersistentVolumePhase::Bound)
+}
+
+pub fn is_released(volume: &Value) -> bool {
+    PersistentVolume::of(volume).status().phase() == Some(PersistentVolumePhase::Released)
+}
+
+fn claim_ref(volume: &Value) -> &ObjectReference {
+    PersistentVolume::of(volume).spec().claim_ref()
+}
+
+pub fn claim_of(volume: &Value) -> Key {
+    Key::core(CLAIMS, claim_ref(volume).namespace(), claim_ref(volume).name())
+}
+
+fn goes_with_claim(volume: &Value) -> bool {
+    PersistentVolume::of(volume).spec().persistent_volume_reclaim_policy() == Some(Delete)
+}
+
+/// Whether a provisioner destroys the volume's data as soon as its claim is gone.
+pub fn is_destroyed_with_claim(volume: &Value) -> bool {
+    let provisioner = meta(volume).annotations().get("pv.kubernetes.io/provisioned-by");
+    goes_with_claim(volume) && provisioner.is_some_and(|name| name != LOCAL_PATH)
+}
+
+pub fn retain(volume: &mut Value, is_temporary: bool) {
+    PersistentVolume::of_mut(volume).spec_mut().set_persistent_volume_reclaim_policy(Retain);
+    if is_temporary {
+        meta_mut(volume).annotations_mut().insert(RETAINED, "true");
+    }
+}
+
+fn ordinals(set: &Value) -> std::ops::Range<i64> {
+    let spec = StatefulSet::of(set).spec();
+    let start = spec.ordinals().start().unwrap_or(0);
+    start..start + spec.replicas().unwrap_or(1)
+}
+
+fn loses_ordinals(before: &Value, after: &Value) -> bool {
+    let [before, after] = [before, after].map(ordinals);
+    !before.is_empty() && (after.start > before.start || after.end < before.end)
+}
+
+/// Whether a change deletes a StatefulSet or scales it down.
+pub fn removes_pods(change: &Change) -> bool {
+    change.is_deletion() || change.is_update() && loses_ordinals(&change.previous, &change.object)
+}
+
+/// Whether a StatefulSet creates this claim when it is missing.
+pub fn is_claim_of(set: &Value, claim: &Key) -> bool {
+    claim.is(CLAIMS)
+        && claim.namespace == meta(set).namespace()
+        && StatefulSet::of(set).spec().volume_claim_templates().iter().any(|template| {
+            let ordinal = claim.name.strip_prefix(&format!("{}-{}-", template.metadata().name(), meta(set).name()));
+            ordinal.and_then(|text| text.parse().ok()).is_some_and(|ordinal| ordinals(set).contains(&ordinal))
+        })
+}
+
+/// Whether an update makes a controller delete a volume.
+pub fn update_deletes_data(key: &Key, live: &Value, new: &Value) -> bool {
+    if key.is(STATEFUL_SETS) {
+        let spec = StatefulSet::of(new).spec();
+        let deletes_claims = spec.persistent_volume_claim_retention_policy().when_scaled() == "Delete";
+        return deletes_claims && !spec.volume_claim_templates().is_empty() && loses_ordinals(live, new);
+    }
+    let stays_bound = is_bound(live) && claim_ref(new).uid() == claim_ref(live).uid();
+    key.is(VOLUMES) && goes_with_claim(new) && !claim_ref(new).uid().is_empty() && !stays_bound
+}
+
+/// The claims of a namespace that have a volume, and their owners of any degree, each with such a claim. `None` if the user may
+/// not list claims. The log has the owners that matter: those that were created after its start.
+pub async fn holders_of_data(api: &dyn Api, log: &Log, namespace: &str) -> Result<Option<BTreeMap<Key, Key>>, Error> {
+    let Some(claims) = api.list(CLAIMS, namespace).await? else { return Ok(None) };
+    let mut holders = BTreeMap::new();
+    for claim in claims.iter().filter(|claim| !name(claim).is_empty()) {
+        let claim_key = Key::core(CLAIMS, meta(claim).namespace(), meta(claim).name());
+        holders.insert(claim_key.clone(), claim_key.clone());
+        let mut queue = vec![claim];
+        while let Some(object) = queue.pop() {
+            for owner in owners::uids(object).filter_map(|uid| log.keys.get(uid)) {
+                if holders.insert(owner.clone(), claim_key.clone()).is_none() {
+                    queue.extend(log.present(owner));
+                }
+            }
+        }
+    }
+    Ok(Some(holders))
+}
+
+/// Why the data of a volume that was released and deleted is gone, if it is. A node names the folders that it keeps in annotations.
+pub async fn data_loss(api: &dyn Api, volume: &Value) -> Result<Option<String>, Error> {
+    if is_destroyed_with_claim(volume) {
+        return Ok(Some("its provisioner deletes the data with the claim".to_owned()));
+    }
+    let node = meta(volume).annotations().get("volume.kubernetes.io/selected-node");
+    let (Some(node), true) = (node, goes_with_claim(volume)) else { return Ok(None) };
+    let Some(found) = api.find(&Key::core("nodes", "", node).path("v1")).await? else {
+        return Ok(Some(format!("its node {node} is gone")));
+    };
+    let has = |annotation: &str| meta(&found).annotations().contains_key(annotation);
+    let is_simulated = Node::of(&found).status().node_info().container_runtime_version().starts_with("simulated");
+    let is_kept = is_simulated
+        || !has("trireme.io/local-volumes")
+        || has(&format!("released.trireme.io/{}", meta(volume).name()));
+    Ok((!is_kept).then(|| format!("{node} no longer has its data")))
+}
+
+/// Why a claim cannot get its volume back, with the next step.
+async fn obstacle(
+    api: &dyn Api,
+    key: &Key,
+    old: &Value,
+    volume: Option<&Value>,
+    uid: &str,
+) -> Result<Option<String>, Error> {
+    if old.is_null() {
+        return Ok(Some("you may not see the past of its volume; ask an administrator to repeat this undo".to_owned()));
+    }
+    let why = match volume {
+        // A claim may name any volume. Only the volume says whose it was.
+        _ if claim_of(old) != *key => Some("it was another claim's".to_owned()),
+        Some(now) if claim_ref(now).is_present() && claim_of(now) != *key => {
+            Some(format!("{:#} has it", claim_of(now)))
+        }
+        Some(now) if is_destroyed_with_claim(now) && !["", uid].contains(&claim_ref(now).uid()) => {
+            data_loss(api, now).await?
+        }
+        None if claim_ref(old).uid() != uid => data_loss(api, old).await?,
+        _ => None,
+    };
+    let advice = "restore the volume from a backup, or create the claim again without volumeName for an empty one";
+    Ok(why.map(|why| format!("its volume {} is lost: {why}; {advice}", meta(old).name())))
+}
+
+/// The pods that keep a claim from going.
+async fn users(api: &dyn Api, claim: &Key) -> Result<Vec<Value>, Error> {
+    let mut pods = api.list("pods", &claim.namespace).await?.unwrap_or_default();
+    pods.retain(|pod| {
+        let spec = Pod::of(pod).spec();
+        let mounts = spec.volumes().iter().any(|volume| volume.persistent_volume_claim().claim_name() == claim.name);
+        mounts && is_alive(pod) && !spec.node_name().is_empty()
+    });
+    Ok(pods)
+}
+
+/// The next step towards a claim that is bound as `wanted` was. `old` is its volume of that time; `null` if the user may not see it.
+pub async fn next(api: &dyn Api, key: &Key, wanted: &Value, old: &Value) -> Result<Next, Error> {
+    let volume_key = key_of(wanted);
+    let volume = api.find_visible(&volume_key.path("v1")).await?;
+    let mut claim = api.find(&key.path("v1")).await?.unwrap_or_default();
+    let uid = meta(&claim).uid().to_owned();
+    let names_volume = name(&claim) == volume_key.name;
+    let claim_goes = || Next::Wait("it is still being deleted; see the pods that use it".to_owned());
+    if names_volume && is_alive(&claim) && is_bound_claim(&claim) {
+        let is_retained = |it: &Value| is_alive(it) && meta(it).annotations().contains_key(RETAINED);
+        let Some(mut volume) = volume.filter(is_retained) else { return Ok(Next::Done) };
+        meta_mut(&mut volume).annotations_mut().remove(RETAINED);
+        PersistentVolume::of_mut(&mut volume).spec_mut().set_persistent_volume_reclaim_policy(Delete);
+        return Ok(Next::Update(volume_key, volume));
+    }
+    if let Some(why) = obstacle(api, key, old, volume.as_ref(), &uid).await? {
+        return Ok(match () {
+            () if claim.is_null() => Next::CreateClaim(Some(why)),
+            () if is_alive(&claim) && names_volume => Next::Pending(why),
+            () if is_terminating(&claim) && users(api, key).await?.is_empty() => claim_goes(),
+            () => Next::Refuse(why),
+        });
+    }
+    let Some(mut volume) = volume else {
+        return Ok(Next::CreateVolume(volume_key.clone(), kinds::fresh(&volume_key, old)));
+    };
+    if names_volume && is_terminating(&claim) {
+        if goes_with_claim(&volume) {
+            retain(&mut volume, true);
+            return Ok(Next::Update(volume_key, volume));
+        }
+        if is_terminating(&volume) {
+            return Ok(Next::Refuse(format!("its volume is deleted too; first run: trireme undo {volume_key}")));
+        }
+        if !meta(&claim).finalizers().contains(PROTECTION) {
+            return Ok(claim_goes());
+        }
+        // Pods keep their mounts while the claim is replaced.
+        meta_mut(&mut claim).finalizers_mut().retain(|name| name != PROTECTION);
+        return Ok(Next::Update(key.clone(), claim));
+    }
+    if is_terminating(&volume) {
+        return Ok(Next::Wait(format!("{volume_key} is still being deleted; see its finalizers")));
+    }
+    if !claim_ref(&volume).is_present() || !["", &uid].contains(&claim_ref(&volume).uid()) {
+        PersistentVolume::of_mut(&mut volume).spec_mut().set_claim_ref(claim_ref(old));
+        kinds::reserve_by_name(&mut volume);
+        return Ok(Next::Update(volume_key, volume));
+    }
+    Ok(match () {
+        () if claim.is_null() => Next::CreateClaim(None),
+        () if names_volume => Next::Binding,
+        () if !name(&claim).is_empty() => remove_replacement(api, key, claim).await?.unwrap_or_else(claim_goes),
+        () if is_terminating(&claim) => claim_goes(),
+        () => {
+            PersistentVolumeClaim::of_mut(&mut claim).spec_mut().set_volume_name(&volume_key.name);
+            Next::Update(key.clone(), claim)
+        }
+    })
+}
+
+/// The next step in removing a newer claim that has another volume. The old volume is reserved, so the next claim gets that one,
+/// even if a controller creates it.
+async fn remove_replacement(api: &dyn Api, key: &Key, claim: Value) -> Result<Option<Next>, Error> {
+    let mut pods = users(api, key).await?;
+    if let Some(pod) = pods.iter().find(|pod| !kinds::has_controller(pod)) {
+        let why = format!("it has a newer volume, which the pod {} uses; delete that pod first", meta(pod).name());
+        return Ok(Some(Next::Refuse(why)));
+    }
+    if let Some(mut newer) =
+        api.find(&key_of(&claim).path("v1")).await?.filter(|it| goes_with_claim(it) && claim_of(it) == *key)
+    {
+        retain(&mut newer, false);
+        return Ok(Some(Next::Update(key_of(&claim), newer)));
+    }
+    if is_alive(&claim) {
+        return Ok(Some(Next::Delete(key.clone(), claim)));
+    }
+    Ok(pods.pop().map(|pod| Next::Delete(Key::core("pods", &key.namespace, meta(&pod).name()), pod)))
+}
