@@ -404,6 +404,27 @@ class Volumes(Case):
         self.assertEqual(self.kubectl("-n", "shop", "exec", "db-0", "--", "redis-cli", "lrange", "orders", "0", "-1"), "apples\npears\n")
         nodes.until(node, lambda found: note not in found["metadata"]["annotations"])
 
+        def check_undo(name: str) -> None:
+            self.assertIn("Done, and checked", nodes.shell("lan", f"{BINARY} undo -n shop {name} --yes"))
+            nodes.until(db, holds)
+            rows = self.kubectl("-n", "shop", "exec", "db-0", "--", "redis-cli", "lrange", "orders", "0", "-1")
+            self.assertEqual(rows, "apples\npears\n")
+
+        for name in ("pvc/v-db-0", f"pv/{folder.name}"):
+            self.kubectl("-n", "shop", "delete", name, "--wait=false")
+            check_undo(name)
+        # The claim goes with the pod, and the database starts on an empty volume before anybody thinks of an undo.
+        scaled = {"replicas": 0, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}
+        self.kubectl("-n", "shop", "patch", "sts/db", "-p", json.dumps({"spec": scaled}))
+        nodes.until(node, lambda found: note in found["metadata"]["annotations"])
+        self.kubectl("-n", "shop", "scale", "sts/db", "--replicas=1")
+        self.kubectl("-n", "shop", "rollout", "status", "statefulset/db")
+        [newer] = set(nodes.folder.glob("n?/var/lib/kubelet/local-volumes/*")) - {folder}
+        check_undo("pvc/v-db-0")
+        self.kubectl("delete", f"pv/{newer.name}")
+        self.assertTrue(any(newer.iterdir()))
+        shutil.rmtree(newer)
+
         remove()
         self.expire(node, note, "")
         self.assertFalse(folder.exists())
