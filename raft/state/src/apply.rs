@@ -7,6 +7,7 @@ use bytes::Bytes;
 use planted_bugs::planted;
 
 use crate::cluster_metadata::ClusterMetadataChange;
+use crate::cluster_metadata::request_table::RequestTable;
 use crate::command::{Action, Command, CommandId, Expect, ObjectCommand, SequencedCommand};
 use crate::entry::{Entry, Siblings};
 use crate::event::Event;
@@ -29,6 +30,7 @@ mod charges;
 mod leases;
 mod members;
 pub(crate) mod premise;
+mod requests;
 mod txn;
 
 /// The result of applying one log entry.
@@ -46,6 +48,7 @@ pub struct ApplyResult {
 pub struct State {
     live: Snapshot,
     window: RetryWindow,
+    requests: RequestTable,
     history: Recorder,
     siblings: Siblings,
     /// The sum of [`entry_bytes`] over the live entries.
@@ -64,6 +67,7 @@ impl State {
         Self {
             live,
             window: RetryWindow::default(),
+            requests: RequestTable::default(),
             history: Recorder::default(),
             siblings: Siblings::default(),
             entry_bytes: 0,
@@ -111,7 +115,9 @@ impl State {
 
     /// Loads one part of the cluster metadata.
     pub fn load_cluster_metadata(&mut self, change: &ClusterMetadataChange) {
-        self.live.cluster_metadata.apply(change);
+        if !self.requests.load(change) {
+            self.live.cluster_metadata.apply(change);
+        }
     }
 
     /// Loads an outcome of the retry window.
@@ -156,13 +162,18 @@ impl State {
 
     /// A snapshot for readers.
     pub fn snapshot(&self) -> Snapshot {
-        self.live.clone()
+        let mut snapshot = self.live.clone();
+        snapshot.requests = self.requests.by_key.clone();
+        snapshot
     }
 
     /// The hash over the whole state, see [`crate::state_hash`]: equal on all replicas at equal log indexes.
     pub fn state_hash(&self) -> u128 {
         let scalars = digest_scalars(&self.live.scalars);
-        scalars.wrapping_add(self.window.sum()).wrapping_add(self.live.expected_scrub_hash())
+        scalars
+            .wrapping_add(self.window.sum())
+            .wrapping_add(self.requests.sum)
+            .wrapping_add(self.live.expected_scrub_hash())
     }
 
     /// What the live entries and leases count towards the [memory budget](crate::store::memory_budget).
@@ -249,6 +260,7 @@ impl State {
             Command::Attributed(_, command) => Ok(self.apply_one(command, applied)),
             Command::Premised(premise, command) if self.live.upholds(premise) => Ok(self.apply_one(command, applied)),
             Command::Premised(..) => Err(Refusal::FALSE_PREMISE),
+            Command::Identified(id, note, command) => Ok(self.identified(*id, note, command, applied)),
             Command::History(command) => {
                 let revision = self.live.scalars.revision;
                 self.history.apply(command, revision, &mut applied.delta.history);

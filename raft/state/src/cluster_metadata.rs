@@ -3,6 +3,7 @@
 //!
 //! The current membership belongs to the Raft log. This part takes no revision and has no keys.
 
+pub mod request_table;
 pub mod revocation;
 pub mod setting;
 

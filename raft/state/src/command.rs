@@ -11,7 +11,7 @@ use crate::charge::Charge;
 use crate::cluster_metadata::JoinToken;
 use crate::payload::Payload;
 use crate::txn::Txn;
-use crate::{Epoch, Premise, Revision};
+use crate::{Epoch, Premise, RequestId, Revision};
 
 /// The identity of one command across its retries, assigned by the master that took the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -110,13 +110,18 @@ pub enum Command {
     Charged(ObjectCommand, Vec<Charge>),
     /// A write of objects that is refused unless its premise holds. It stands inside its attribution. Builds of level 8 cannot read it.
     Premised(Premise, Box<Command>),
+    /// A write with a client's id, and the note for its [record](crate::RequestRecord). A known id is refused as a false premise.
+    /// It stands inside its attribution. Builds of level 9 cannot read it.
+    Identified(RequestId, String, Box<Command>),
 }
 
 impl Command {
-    /// The command without its attribution and premise.
+    /// The command without its attribution, premise and request id.
     pub fn unattributed(&self) -> &Self {
         match self {
-            Self::Attributed(_, command) | Self::Premised(_, command) => command.unattributed(),
+            Self::Attributed(_, command) | Self::Premised(_, command) | Self::Identified(_, _, command) => {
+                command.unattributed()
+            }
             other => other,
         }
     }

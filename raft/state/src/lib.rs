@@ -38,6 +38,7 @@ pub mod watch_cache;
 pub use apply::premise::{Policies, Premise, is_policy};
 pub use apply::{ApplyResult, State};
 pub use charge::Charge;
+pub use cluster_metadata::request_table::{RequestId, RequestRecord};
 pub use cluster_metadata::revocation::{Revocation, RevocationKind};
 pub use cluster_metadata::setting::ClusterSetting;
 pub use cluster_metadata::{ClusterMetadata, ClusterMetadataChange, JoinToken};

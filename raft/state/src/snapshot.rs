@@ -8,6 +8,7 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 
 use crate::cluster_metadata::ClusterMetadata;
+use crate::cluster_metadata::request_table::{RequestId, RequestRecord, RequestsByKey};
 use crate::entry::Entry;
 use crate::entry_tree::{self, EntryTree, Gap};
 use crate::event::Event;
@@ -30,6 +31,7 @@ pub struct Snapshot {
     /// Keys by the lease that they are attached to.
     attached: OrdSet<(i64, Bytes)>,
     pub(crate) cluster_metadata: ClusterMetadata,
+    pub(crate) requests: RequestsByKey,
     policies: Policies,
     /// The quota that an update has last lost to, and how many have lost in a row.
     pub(crate) lost_updates: Option<(Arc<Entry>, u32)>,
@@ -157,6 +159,11 @@ impl Snapshot {
     /// Member ids and join tokens.
     pub fn cluster_metadata(&self) -> &ClusterMetadata {
         &self.cluster_metadata
+    }
+
+    /// The record of the write that had this user's id, whatever its content.
+    pub fn request(&self, id: &RequestId) -> Option<&Arc<RequestRecord>> {
+        self.requests.get(&id.key)
     }
 
     /// What a [`Premise`] compares.

@@ -96,6 +96,7 @@ bugs! {
     ExactReadOffByOne, SIM, "a read at an older revision undoes one event too few";
     NoChangeAsSeen, JEPSEN, "a patch that changes nothing is answered from the member's current state, however stale";
     RenewalForgotten, JEPSEN, "a lease that is renewed ends when it would have ended anyway";
+    RequestIdForgotten, JEPSEN, "a write that a client retries with its request id is applied again";
     FenceIgnored, JEPSEN, "a transaction whose comparison fails is done now and then";
     MarkedObjectsPanic, JEPSEN, "a handler, a controller, a scheduler plugin, a view and a pod's worker panic on marked objects";
     LeaseEndedByNewLeader, REAL, "a new leader takes the time of leases that it did not count for over";

@@ -24,10 +24,12 @@ pub enum Feature {
     Charges = 8,
     /// A write may carry the premise of its admission.
     Premises = 9,
+    /// A write may carry a client's request id.
+    RequestIds = 10,
 }
 
 /// The highest level of this build.
-pub const FEATURE_LEVEL: u32 = Feature::Premises as u32;
+pub const FEATURE_LEVEL: u32 = Feature::RequestIds as u32;
 
 /// No store reaches this revision, so every build refuses to compact at it.
 const UNREACHABLE: Revision = Revision::MAX;
@@ -38,7 +40,7 @@ impl Command {
         // A loop, because Rust 1.95 miscompiles the recursion in optimized builds: plain commands come out as `History`.
         let mut command = self;
         let mut highest = command.outer_feature();
-        while let Self::Attributed(_, inner) | Self::Premised(_, inner) = command {
+        while let Self::Attributed(_, inner) | Self::Premised(_, inner) | Self::Identified(_, _, inner) = command {
             command = inner;
             highest = highest.max(command.outer_feature());
         }
@@ -64,6 +66,7 @@ impl Command {
             Self::History(_) | Self::Attributed(..) => Feature::History,
             Self::Charged(..) => Feature::Charges,
             Self::Premised(..) => Feature::Premises,
+            Self::Identified(..) => Feature::RequestIds,
         }
     }
 

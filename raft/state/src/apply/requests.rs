@@ -1,0 +1,45 @@
+//! Applying writes that have a request id, and computing the results of a transaction again for a retry.
+
+use std::sync::Arc;
+
+use planted_bugs::planted;
+
+use super::ApplyResult;
+use crate::txn::OpResponses;
+use crate::{Command, Keyring, Lease, Outcome, Refusal, RequestId, RequestRecord, Snapshot, State, Txn};
+
+impl State {
+    pub(super) fn identified(
+        &mut self,
+        id: RequestId,
+        note: &str,
+        command: &Command,
+        applied: &mut ApplyResult,
+    ) -> Outcome {
+        if self.requests.by_key.contains_key(&id.key) {
+            return Outcome::Refused(Refusal::FALSE_PREMISE);
+        }
+        let revision_before = self.live.scalars.revision;
+        let outcome = self.apply_one(command, applied);
+        // The master builds a refused write of an object again, so that is not yet the outcome of the request.
+        let is_final = !matches!(outcome, Outcome::Refused(_)) || command.object_writes().is_empty();
+        if is_final && !planted!(RequestIdForgotten) {
+            let record = RequestRecord { id, revision_before, outcome: outcome.without_responses(), note: note.into() };
+            self.requests.add(record, self.live.scalars.compacted, &mut applied.delta.cluster_metadata);
+        }
+        outcome
+    }
+
+    /// The responses that a transaction had when it was applied to `before`. Snapshots of the past have today's leases, so the
+    /// caller names those that the transaction uses.
+    pub fn replay_txn(mut before: Snapshot, keyring: Arc<dyn Keyring>, txn: &Txn, leases: &[i64]) -> OpResponses {
+        for id in leases {
+            before.set_lease(*id, Some(Lease { ttl_s: 1, grant: 0 }));
+        }
+        let mut scratch = Self { live: before, ..Self::new(keyring) };
+        match scratch.txn(txn, &mut ApplyResult::default()) {
+            Ok(Outcome::Txn { responses, .. }) => responses,
+            _ => OpResponses::default(),
+        }
+    }
+}

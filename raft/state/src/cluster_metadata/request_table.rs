@@ -1,0 +1,198 @@
+//! The request table: outcomes of writes that clients gave an id, so that a retry through any master is applied once.
+//!
+//! Its size bounds it, and no clock does: a master with a wrong clock must not make the cluster forget ids.
+//! Each record is stored and hashed as a row of the table of join tokens, so builds of every level can open and compare the state.
+//! Backups leave the records out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use super::{ClusterMetadataChange, JoinToken};
+use crate::{Outcome, Revision};
+
+/// The bound of the table: about 100,000 records. Like the next constant, it is part of the log's format.
+const BYTES_MAX: usize = 32 << 20;
+/// What a record takes in memory beside its note, with the indexes.
+const RECORD_BYTES: usize = 288;
+/// The ids of join tokens are hexadecimal, so none begins with this.
+const ROW_PREFIX: &str = "request/";
+
+/// The id that a client gave a write, as digests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestId {
+    /// The user. Users share the table fairly.
+    pub user: u64,
+    /// The user together with the id.
+    pub key: [u8; 16],
+    /// The request, which a retry must repeat.
+    pub content: [u8; 16],
+}
+
+/// What the cluster remembers of a write with an id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestRecord {
+    /// The id.
+    pub id: RequestId,
+    /// The store's revision before the write.
+    pub revision_before: Revision,
+    /// The outcome, without the responses of a transaction.
+    pub outcome: Outcome,
+    /// What the proposer needs beside the outcome to build the response again.
+    pub note: String,
+}
+
+impl RequestRecord {
+    fn size_bytes(&self) -> usize {
+        RECORD_BYTES + self.note.len()
+    }
+
+    /// The fields in hexadecimal, a space, and the note.
+    fn row(&self) -> JoinToken {
+        let fields = (&self.id, self.revision_before, &self.outcome);
+        let bytes = bincode::serde::encode_to_vec(fields, bincode::config::standard()).expect("numbers can be encoded");
+        let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+        let mut name: String = digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect();
+        name.extend([" ", &self.note]);
+        JoinToken { hash: [0; 32], replica: false, name: Some(name), expires_s: u64::MAX }
+    }
+
+    fn from_row(row: &JoinToken) -> Option<Self> {
+        let (digits, note) = row.name.as_ref()?.split_once(' ')?;
+        let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
+        let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect::<Option<_>>()?;
+        let (fields, _) = bincode::serde::decode_from_slice(&bytes, bincode::config::standard()).ok()?;
+        let (id, revision_before, outcome) = fields;
+        Some(Self { id, revision_before, outcome, note: note.to_owned() })
+    }
+}
+
+/// The records by their keys, as snapshots have them. O(1) to clone.
+pub(crate) type RequestsByKey = OrdMap<[u8; 16], Arc<RequestRecord>>;
+
+/// The table. Records are numbered in the order of their writes.
+#[derive(Default)]
+pub(crate) struct RequestTable {
+    pub(crate) by_key: RequestsByKey,
+    by_number: BTreeMap<u64, Arc<RequestRecord>>,
+    /// User and number of each record.
+    by_user: BTreeSet<(u64, u64)>,
+    bytes_of_user: BTreeMap<u64, usize>,
+    users_by_bytes: BTreeSet<(usize, u64)>,
+    bytes: usize,
+    /// The wrapping sum of the digests of all rows.
+    pub(crate) sum: u128,
+}
+
+impl RequestTable {
+    /// Loads a stored row. Returns false if it is no record.
+    pub(crate) fn load(&mut self, change: &ClusterMetadataChange) -> bool {
+        let ClusterMetadataChange::Token(id, row) = change else { return false };
+        let Some(number) = id.strip_prefix(ROW_PREFIX).and_then(|number| number.parse().ok()) else { return false };
+        let Some(record) = row.as_ref().and_then(RequestRecord::from_row) else { return false };
+        self.insert(number, record);
+        true
+    }
+
+    /// Adds a record, after making room for it. `compacted` is the store's compaction floor.
+    pub(crate) fn add(&mut self, record: RequestRecord, compacted: Revision, changes: &mut Vec<ClusterMetadataChange>) {
+        let number = self.by_number.last_key_value().map_or(0, |(last, _)| last + 1);
+        while self.bytes + record.size_bytes() > BYTES_MAX
+            && let Some(evicted) = self.next_to_evict(compacted)
+        {
+            changes.extend(self.remove(evicted));
+        }
+        changes.push(self.insert(number, record));
+    }
+
+    /// The oldest record if it is from before the last compaction, else the oldest one of the user who takes the most room.
+    fn next_to_evict(&self, compacted: Revision) -> Option<u64> {
+        let (number, oldest) = self.by_number.first_key_value()?;
+        if oldest.revision_before < compacted {
+            return Some(*number);
+        }
+        let (_, user) = self.users_by_bytes.last()?;
+        self.by_user.range((*user, 0)..).next().map(|(_, number)| *number)
+    }
+
+    fn insert(&mut self, number: u64, record: RequestRecord) -> ClusterMetadataChange {
+        let id = row_id(number);
+        let row = record.row();
+        self.sum = self.sum.wrapping_add(row.digest(&id));
+        self.account(record.id.user, record.size_bytes(), 0);
+        self.by_user.insert((record.id.user, number));
+        let record = Arc::new(record);
+        self.by_key.insert(record.id.key, record.clone());
+        self.by_number.insert(number, record);
+        ClusterMetadataChange::Token(id, Some(row))
+    }
+
+    fn remove(&mut self, number: u64) -> Option<ClusterMetadataChange> {
+        let record = self.by_number.remove(&number)?;
+        let id = row_id(number);
+        self.sum = self.sum.wrapping_sub(record.row().digest(&id));
+        self.account(record.id.user, 0, record.size_bytes());
+        self.by_user.remove(&(record.id.user, number));
+        self.by_key.remove(&record.id.key);
+        Some(ClusterMetadataChange::Token(id, None))
+    }
+
+    fn account(&mut self, user: u64, added_bytes: usize, removed_bytes: usize) {
+        self.bytes = self.bytes + added_bytes - removed_bytes;
+        let before = self.bytes_of_user.remove(&user).unwrap_or(0);
+        self.users_by_bytes.remove(&(before, user));
+        let after = before + added_bytes - removed_bytes;
+        if after > 0 {
+            self.bytes_of_user.insert(user, after);
+            self.users_by_bytes.insert((after, user));
+        }
+    }
+}
+
+fn row_id(number: u64) -> String {
+    format!("{ROW_PREFIX}{number:020}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ClusterMetadata;
+
+    fn record(user: u64, key: u8, note: &str) -> RequestRecord {
+        let id = RequestId { user, key: [key; 16], content: [0xab; 16] };
+        RequestRecord { id, revision_before: key.into(), outcome: Outcome::Done { revision: 9 }, note: note.to_owned() }
+    }
+
+    #[test]
+    fn a_record_keeps_its_stored_form() {
+        let record = record(7, 8, "a note");
+        let stored = "0708080808080808080808080808080808abababababababababababababababab080009 a note";
+        assert_eq!(record.row().name.as_deref(), Some(stored));
+        assert_eq!(RequestRecord::from_row(&record.row()), Some(record));
+    }
+
+    #[test]
+    fn a_busy_user_evicts_only_own_and_compacted_records() {
+        let quarter = "x".repeat(BYTES_MAX / 4 - RECORD_BYTES);
+        let mut table = RequestTable::default();
+        let mut changes = Vec::new();
+        let keys = |table: &RequestTable| table.by_key.keys().map(|key| key[0]).collect::<Vec<_>>();
+        for (user, key) in [(1, 1), (2, 2), (2, 3), (2, 4), (2, 5), (2, 6)] {
+            table.add(record(user, key, &quarter), 0, &mut changes);
+        }
+        assert_eq!(keys(&table), [1, 4, 5, 6]);
+        table.add(record(2, 7, &quarter), 2, &mut changes);
+        assert_eq!(keys(&table), [4, 5, 6, 7]);
+
+        let mut of_earlier_build = ClusterMetadata::default();
+        changes.iter().for_each(|change| of_earlier_build.apply(change));
+        assert_eq!(of_earlier_build.sum(), table.sum);
+        let mut loaded = RequestTable::default();
+        for (id, row) in of_earlier_build.tokens() {
+            assert!(loaded.load(&ClusterMetadataChange::Token(id.clone(), Some(row.clone()))));
+        }
+        assert_eq!((keys(&loaded), loaded.sum, loaded.bytes), (keys(&table), table.sum, BYTES_MAX));
+    }
+}
