@@ -78,6 +78,8 @@ pub struct Config {
     pub all_know_charges: Arc<dyn Fn() -> bool + Send + Sync>,
     /// Whether every member can check the premise of a write.
     pub all_know_premises: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// The feature level that all members have.
+    pub feature_level: Arc<dyn Fn() -> u32 + Send + Sync>,
     /// What is kept of the past of objects.
     pub history: HistoryOptions,
     /// Whether every member can apply the commands of the history.
@@ -121,6 +123,7 @@ impl Config {
             all_know_atomic_writes: Arc::new(|| true),
             all_know_charges: Arc::new(|| true),
             all_know_premises: Arc::new(|| true),
+            feature_level: Arc::new(|| raft_state::FEATURE_LEVEL),
             history: HistoryOptions::default(),
             all_keep_history: Arc::new(|| false),
             dialer: Arc::new(NoNetwork),

@@ -21,10 +21,12 @@ use crate::boxed::boxed;
 use crate::handlers::{review, watch_websocket};
 use crate::history::past::Past;
 use crate::history::{self, Moment};
+use crate::idempotency::{self, Route};
 use crate::request::header::text;
-use crate::request::query::query_of;
+use crate::request::query::{ResumableWatch, query_of};
 use crate::request::{Context, Query, RequestBody, Resource, info, write_options};
 use crate::response::negotiation::{self, Accept, Encoding, ResponseFormat};
+use crate::response::table::Form;
 use crate::response::{accounted, compression, pretty, warning};
 use crate::status::RefusalWarnings;
 use crate::{
@@ -111,6 +113,7 @@ async fn dispatch(
     }
     let mut query = Query::parse(query_of(&request))?;
     query.is_confirmed = request.extensions().get::<Confirmed>().is_some();
+    query.is_resumable = query.watch && request.extensions().get::<ResumableWatch>().is_some();
     let Some(resource) = Resource::parse(path) else {
         if path == handlers::network_pods::PATH && request.method() == Method::GET {
             return Box::pin(handlers::network_pods::serve(&api, &query)).await;
@@ -133,6 +136,10 @@ async fn dispatch(
         write_options::check("create", &query)?;
         let context =
             context(&api, identity, &POD, resource.namespace, &query, text(request.headers(), header::USER_AGENT));
+        if idempotency::is_requested(&request) {
+            let route = Route { verb: "create", name: "", subresource: "binding", form: Form::Plain };
+            return Box::pin(idempotency::serve(&api, context, route, query, request)).await;
+        }
         let method = request.method().clone();
         return Box::pin(subresources::serve_binding(
             &api,
@@ -168,6 +175,10 @@ async fn dispatch(
     context.first_attempt = request.extensions().get().cloned();
     // A delete may bring `dryRun` in its body, and reads it itself.
     context.dry_run &= !verb.starts_with("delete");
+    if idempotency::is_requested(&request) {
+        let route = Route { verb, name: resource.name, subresource: resource.subresource, form };
+        return Box::pin(idempotency::serve(&api, context, route, query, request)).await;
+    }
     let name = resource.name.to_owned();
     if !resource.subresource.is_empty() {
         let subresource = resource.subresource.to_owned();
@@ -306,6 +317,7 @@ fn context(
         validation: query.field_validation,
         trusted: false,
         first_attempt: None,
+        identified: None,
     }
 }
 

@@ -134,6 +134,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
             };
             let config = api_rest::Config::new(keyring, tokens, ca_pem.clone());
             let active = ca.clone();
+            let member = node.clone();
             Some(Api::new(
                 api_rest::quorum::fail_fast(store.clone()),
                 api_rest::Config {
@@ -146,6 +147,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
                     all_know_atomic_writes: reached(Feature::AtomicObjects),
                     all_know_charges: reached(Feature::Charges),
                     all_know_premises: reached(Feature::Premises),
+                    feature_level: Arc::new(move || member.levels().cluster().min(member.levels().own())),
                     history,
                     all_keep_history: reached(Feature::History),
                     access,

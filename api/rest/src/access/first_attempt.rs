@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::authorization::Attributes;
 use crate::request::query::query_of;
+use crate::request::request_id;
 use crate::storage::write::WriteError;
 use crate::{Identity, Status};
 
@@ -61,6 +62,7 @@ impl FirstAttempt {
         let is_suitable = request.extensions().get::<Identity>().is_none_or(is_tenant)
             && request.body().size_hint().upper().is_some_and(|bytes| bytes <= BODY_BYTES_MAX)
             && !query_of(request).contains("dryRun")
+            && !request.headers().contains_key(&request_id::HEADER)
             && pauses.0.lock()[row].is_none_or(|failed| failed.elapsed() >= PAUSE);
         let (versions, is_given_up, is_final) = (Vec::new(), false.into(), false.into());
         is_suitable.then(|| Self {

@@ -108,11 +108,13 @@ pub(crate) async fn serve(
     let options = DeleteOptions::read(incoming, query)?;
     let (deleted, mut warnings) = run(api, context, name, &options).await?;
     warnings.extend(self::warnings(context.kind, &options));
+    Ok(response(context, name, deleted, &warnings))
+}
+
+pub(crate) fn response(context: &Context, name: &str, deleted: Deleted, warnings: &[String]) -> Response {
     match deleted {
-        Deleted::Marked(bytes) => Ok(respond(StatusCode::OK, bytes, &warnings)),
-        Deleted::Gone(object) if context.kind.returns_deleted => {
-            Ok(respond(StatusCode::OK, object.to_string(), &warnings))
-        }
+        Deleted::Marked(bytes) => respond(StatusCode::OK, bytes, warnings),
+        Deleted::Gone(object) if context.kind.returns_deleted => respond(StatusCode::OK, object.to_string(), warnings),
         Deleted::Gone(object) => {
             let kind = context.kind;
             let mut details = json!({"name": name, "kind": kind.plural, "uid": object["metadata"]["uid"]});
@@ -121,7 +123,7 @@ pub(crate) async fn serve(
             }
             let status =
                 json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details});
-            Ok(respond(StatusCode::OK, status.to_string(), &warnings))
+            respond(StatusCode::OK, status.to_string(), warnings)
         }
     }
 }

@@ -3,6 +3,7 @@
 use api_json::json;
 use axum::response::Response;
 use http::StatusCode;
+use raft_state::Entry;
 
 use super::delete::{self, DeleteOptions};
 use super::list;
@@ -26,21 +27,11 @@ pub(crate) async fn serve(
     let filter =
         SelectionPredicate::parse(context.kind, query.label_selector.as_deref(), query.field_selector.as_deref())?;
     let page = list::page(api, context, query, &filter).await?;
-    let names: Vec<(String, String)> = page
-        .entries
-        .iter()
-        .map(|entry| address(context.kind, &entry.key))
-        .map(|(namespace, name)| (namespace.to_owned(), name.to_owned()))
-        .collect();
-    for some in names.chunks(WORKERS) {
-        let deletes = some.iter().map(|(namespace, name)| {
-            let context = Context { namespace: namespace.clone(), ..context.clone() };
-            let options = &options;
-            async move { delete::delete(api, &context, name, options).await }
-        });
+    for some in page.entries.chunks(WORKERS) {
+        let deletes: Vec<_> = some.iter().map(|entry| delete_one(api, context, query, &options, entry)).collect();
         for outcome in futures::future::join_all(deletes).await {
             match outcome {
-                Ok(_) => {}
+                Ok(()) => {}
                 Err(status) if status.reason == StatusReason::NotFound => {}
                 Err(status) => return Err(status),
             }
@@ -56,4 +47,25 @@ pub(crate) async fn serve(
         .map(|object| item(kind, object))
         .collect();
     Ok(respond(StatusCode::OK, body.to_string(), &delete::warnings(kind, &options)))
+}
+
+async fn delete_one(
+    api: &Api,
+    context: &Context,
+    query: &Query,
+    options: &DeleteOptions,
+    listed: &Entry,
+) -> Result<(), Status> {
+    let (namespace, name) = address(context.kind, &listed.key);
+    let context = Context { namespace: namespace.to_owned(), ..context.clone() };
+    let mut options = options.clone();
+    if query.spares_successors && options.uid.is_none() {
+        options.uid = codec::decode(context.kind, listed)?["metadata"]["uid"].as_str().map(str::to_owned);
+    }
+    let is_gone =
+        || api.store.snapshot().get(&listed.key).is_none_or(|live| live.create_revision != listed.create_revision);
+    match delete::delete(api, &context, name, &options).await {
+        Err(status) if query.spares_successors && status.reason == StatusReason::Conflict && is_gone() => Ok(()),
+        outcome => outcome.map(drop),
+    }
 }

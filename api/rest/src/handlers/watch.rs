@@ -149,7 +149,7 @@ pub(super) async fn begin(
         open_watch: api.metrics.watches.open(context.kind.group, context.kind.plural, start),
         done: false,
     };
-    if query.send_initial_events == Some(true) && query.allow_bookmarks {
+    if query.is_resumable || (query.send_initial_events == Some(true) && query.allow_bookmarks) {
         watcher.bookmark(true);
     }
     Ok(WatchStart::Watcher(Box::new(watcher)))
@@ -180,6 +180,9 @@ async fn start_position(
         }
         initial.retain(|entry| filter.selects(context.kind, entry));
         initial.shrink_to_fit();
+        if query.is_resumable {
+            initial.sort_by_key(|entry| entry.mod_revision);
+        }
     }
     Ok((snapshot.revision(), initial))
 }

@@ -210,6 +210,7 @@ impl Api {
             validation: FieldValidation::Ignore,
             trusted: caller.trusted,
             first_attempt: None,
+            identified: None,
         })
     }
 }

@@ -9,6 +9,7 @@ use api_schema::FieldValidation;
 use raft_state::Epoch;
 
 use super::object_type::ObjectType;
+use super::request_id::IdentifiedWrite;
 use crate::Identity;
 use crate::access::first_attempt::FirstAttempt;
 
@@ -33,6 +34,8 @@ pub(crate) struct Context {
     pub(crate) trusted: bool,
     /// Set while no quorum has confirmed the state by which the request is let in.
     pub(crate) first_attempt: Option<Arc<FirstAttempt>>,
+    /// Set for a write with a request id.
+    pub(crate) identified: Option<Arc<IdentifiedWrite>>,
 }
 
 impl Context {

@@ -8,6 +8,7 @@ pub(crate) mod info;
 pub(crate) mod list_options;
 mod object_type;
 pub(crate) mod query;
+pub mod request_id;
 pub(crate) mod write_options;
 
 pub(crate) use body::RequestBody;

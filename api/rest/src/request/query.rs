@@ -38,7 +38,15 @@ pub(crate) struct Query {
     pub(crate) verbose: bool,
     /// No parameter: authorization has waited for a read index, so this member's snapshot is linearizable.
     pub(crate) is_confirmed: bool,
+    /// No parameter: the request has the extension [`ResumableWatch`].
+    pub(crate) is_resumable: bool,
+    /// No parameter: a delete of a collection leaves alone an object that has taken the name of a listed one.
+    pub(crate) spares_successors: bool,
 }
+
+/// A request extension: a watch sends its initial objects in the order of their versions, and then a bookmark.
+#[derive(Clone, Copy, Debug)]
+pub struct ResumableWatch;
 
 impl Query {
     /// Reads a query string. Unknown parameters are ignored, as Kubernetes does.

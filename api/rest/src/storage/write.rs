@@ -5,7 +5,7 @@ use std::time::Instant;
 use api_json::{Map, Value};
 use bytes::Bytes;
 use raft_state::store::Store;
-use raft_state::{Action, Author, Command, Expect, ObjectCommand, Outcome, Revision};
+use raft_state::{Action, Author, Command, Expect, ObjectCommand, Outcome, Refusal, Revision};
 
 use super::attribution::author;
 use super::codec::EncodedObject;
@@ -45,6 +45,15 @@ pub(crate) async fn commit_for(
     authors: impl FnOnce() -> Vec<Author>,
 ) -> Result<Revision, WriteError> {
     let commit = |command| commit(&*api.store, api.attributed(command, authors), context.deadline);
+    if let Some(write) = context.identified.as_ref().filter(|write| write.awaits(context.kind)) {
+        return match commit(write.wrap(command)).await {
+            // Another attempt was first, and the client gets its outcome; or the feature level has dropped.
+            Err(WriteError::Refused(Refusal::FALSE_PREMISE)) => {
+                Err(WriteError::OnSnapshot(Status::unavailable("the request id was not accepted; try again")))
+            }
+            result => result.inspect(|_| write.set_committed()),
+        };
+    }
     match &context.first_attempt {
         Some(attempt) => attempt.commit(&*api.store, command, commit).await,
         None => commit(command).await,

@@ -242,6 +242,8 @@ async fn delete_pod(api: &Api, context: &Context, name: &str, options: &DeleteOp
             delete::check_preconditions(context, name, old, &options)?;
             Ok(with_disruption_target(Pod::of(old), now_us).into_json())
         };
+        // The request id belongs to the deletion.
+        let context = &Context { identified: None, ..context.clone() };
         let written = update::run(
             api,
             context,

@@ -10,7 +10,7 @@ mod token;
 pub(crate) use binding::{bind, is_bindings, serve as serve_binding};
 pub(crate) use eviction::evict;
 pub(crate) use finalize::finalize;
-pub(crate) use scale::patch_scale;
+pub(crate) use scale::{patch_scale, shown as shown_scale};
 
 use api_types::{View, meta, typed};
 use axum::response::Response;
@@ -45,7 +45,7 @@ pub(crate) async fn serve(
 }
 
 /// The answer to a binding or an eviction that was carried out.
-fn created(warnings: &[String]) -> Response {
+pub(crate) fn created(warnings: &[String]) -> Response {
     let status = typed!(meta::Status { kind: "Status", api_version: "v1", metadata: {}, status: "Success", code: 201 });
     crate::response::json(StatusCode::CREATED, status.json().to_string(), warnings)
 }

@@ -81,7 +81,7 @@ async fn read(api: &Api, context: &Context, name: &str, query: &Query) -> Result
 }
 
 /// The Scale of a workload, as an answer. Kubernetes leaves out a 0 in the spec.
-fn shown(context: &Context, object: &Value) -> String {
+pub(crate) fn shown(context: &Context, object: &Value) -> String {
     let mut scale = Scale::from_json(context.object_type().scale_of(object));
     if scale.spec().replicas() == Some(0) {
         scale.spec_mut().remove(ScaleSpec::REPLICAS);

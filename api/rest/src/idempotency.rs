@@ -1,0 +1,209 @@
+//! Writes with an `Idempotency-Key`: the log decides which attempt counts, and every other attempt gets that one's outcome.
+//!
+//! The id goes into the log with the write. A request that writes nothing, because it is refused or changes nothing, records
+//! its id by itself, so that a delayed attempt cannot be applied after the client has that answer. Responses are not stored:
+//! they are built again from the object's version.
+
+use std::sync::Arc;
+
+use api_json::{Value, json};
+use axum::extract::Request;
+use axum::response::Response;
+use http::{HeaderValue, Method, StatusCode};
+use raft_state::store::{PastRead, ReadError};
+use raft_state::{Command, Entry, KeyRange, Outcome, RequestId, RequestRecord, Revision, RevisionKey, Txn};
+
+use crate::handlers::delete::{self, DeleteOptions, Deleted};
+use crate::handlers::{create, delete_collection, patch, update};
+use crate::request::query::query_of;
+use crate::request::request_id::{self, CREATED, DELETED, FAILED, IdentifiedWrite, UPDATED};
+use crate::request::{Context, Query, RequestBody};
+use crate::response::table::Form;
+use crate::response::{json as respond, warning};
+use crate::storage::{cached_forms, codec};
+use crate::{Api, Status, custom, subresources};
+
+/// A longer refusal is recorded by its code and reason alone, so that it does not take the room of many ids.
+const REFUSAL_BYTES_MAX: usize = 1024;
+
+/// What a write is about, beside its context.
+pub(crate) struct Route<'a> {
+    pub(crate) verb: &'static str,
+    pub(crate) name: &'a str,
+    pub(crate) subresource: &'a str,
+    pub(crate) form: Form,
+}
+
+/// Whether a request is a write with an id.
+pub(crate) fn is_requested(request: &Request) -> bool {
+    request.method() != Method::GET && request.headers().contains_key(&request_id::HEADER)
+}
+
+pub(crate) async fn serve(
+    api: &Api,
+    context: Context,
+    route: Route<'_>,
+    query: Query,
+    request: Request,
+) -> Result<Response, Status> {
+    // A retry has less time left than the first attempt.
+    let parameters = query_of(&request).split('&').filter(|pair| !pair.starts_with("timeout="));
+    let method = request.method().clone();
+    let line = format!("{method} {}?{}", request.uri().path(), parameters.collect::<Vec<_>>().join("&"));
+    let headers = request.headers().clone();
+    let body = RequestBody::read(request).await?;
+    let content = [line.as_bytes(), body.content_type.as_bytes(), &body.bytes[..]];
+    let id = request_id::parse(&headers, &context.identity, &content)?;
+    let mut write = Write { api, context, route, method, query, body, id };
+    warning::add_kind_warning(write.run_once().await, &write.context)
+}
+
+struct Write<'a> {
+    api: &'a Api,
+    context: Context,
+    route: Route<'a>,
+    method: Method,
+    query: Query,
+    body: RequestBody,
+    id: RequestId,
+}
+
+impl Write<'_> {
+    async fn run_once(&mut self) -> Result<Response, Status> {
+        let is_dry_delete = self.method == Method::DELETE && DeleteOptions::read(&self.body, &self.query)?.dry_run;
+        if self.context.dry_run || is_dry_delete || self.route.subresource == "token" {
+            // These store nothing.
+            return self.run().await;
+        }
+        let store = &*self.api.store;
+        request_id::check_support(store, &*self.api.config.feature_level).await?;
+        if self.route.verb == "deletecollection" {
+            return self.delete_collection().await;
+        }
+        if request_id::find(store, &self.id)?.is_none() {
+            let attempt = Arc::new(IdentifiedWrite::new(self.id, self.context.kind));
+            self.context.identified = Some(attempt.clone());
+            let answer = self.run().await;
+            let note = match &answer {
+                _ if attempt.is_committed() => return answer,
+                _ if request_id::find(store, &self.id)?.is_some() => None,
+                Ok(_) => Some(format!("{UPDATED}{}", self.context.key(self.route.name))),
+                Err(status) if status.code >= 500 || status.code == 429 => return answer,
+                Err(status) => Some(self.note_of_refusal(status)),
+            };
+            if let Some(note) = note
+                && self.record(note).await?
+            {
+                return answer;
+            }
+        }
+        let record = request_id::recorded(store, &self.id)?;
+        Ok(mark_replayed(self.replay(&record).await?))
+    }
+
+    async fn run(&self) -> Result<Response, Status> {
+        let Self { api, context, method, query, body, .. } = self;
+        let Route { verb, name, subresource, form } = self.route;
+        match verb {
+            _ if subresource == "binding" && name.is_empty() => {
+                Box::pin(subresources::serve_binding(api, context, method, None, body)).await
+            }
+            _ if !subresource.is_empty() => {
+                Box::pin(subresources::serve(api, context.clone(), method, (name, subresource), query, body, form))
+                    .await
+            }
+            "create" => Box::pin(create::serve(api, context, body, form)).await,
+            "update" => Box::pin(update::serve(api, context, name, body, form)).await,
+            "patch" => Box::pin(patch::serve(api, context, name, "", query, body, form)).await,
+            "delete" => Box::pin(delete::serve(api, context, name, query, body)).await,
+            _ => Box::pin(delete_collection::serve(api, context, query, body)).await,
+        }
+    }
+
+    /// Each object has a command of its own. So the id fixes the revision of the list, and a retry goes on with the same objects.
+    async fn delete_collection(&mut self) -> Result<Response, Status> {
+        let is_first = self.record(String::new()).await?;
+        let revision = request_id::recorded(&*self.api.store, &self.id)?.revision_before;
+        self.query.spares_successors = true;
+        if self.query.continue_token.is_none() && self.query.resource_version_match.as_deref() != Some("Exact") {
+            self.query.resource_version = Some(revision.to_string());
+            self.query.resource_version_match = Some("Exact".to_owned());
+        }
+        let response = self.run().await?;
+        Ok(if is_first { response } else { mark_replayed(response) })
+    }
+
+    fn note_of_refusal(&self, status: &Status) -> String {
+        let whole = status.to_json().to_string();
+        // Notes are not encrypted, and a webhook's message may quote a Secret.
+        if whole.len() <= REFUSAL_BYTES_MAX && !self.context.kind.sealed {
+            return format!("{FAILED}{whole}");
+        }
+        let message = "an earlier attempt with this Idempotency-Key was refused; use a new one to see why";
+        format!("{FAILED}{}", Status::new(status.code, status.reason, message).to_json())
+    }
+
+    /// Records the id without a write. Returns false if another attempt was first.
+    async fn record(&self, note: String) -> Result<bool, Status> {
+        let command = Command::Identified(self.id, note, Box::new(Command::EtcdTxn(Txn::default())));
+        let outcomes = self.api.store.propose(vec![command], self.context.deadline).await;
+        Ok(matches!(outcomes.map_err(|error| Status::from_propose_error(&error))?[..], [Outcome::Txn { .. }]))
+    }
+
+    async fn replay(&self, record: &RequestRecord) -> Result<Response, Status> {
+        let Self { api, context, route, .. } = self;
+        let (effect, subject) = record.note.split_at_checked(1).unwrap_or_default();
+        if effect == FAILED {
+            let status: Value = api_json::from_slice(subject.as_bytes()).map_err(Status::internal)?;
+            let code = status["code"].to_string().parse::<StatusCode>().map_err(Status::internal)?;
+            return Ok(respond(code, subject.to_owned(), &[]));
+        }
+        if matches!(route.subresource, "binding" | "eviction") {
+            return Ok(subresources::created(&[]));
+        }
+        let code = if effect == CREATED { StatusCode::CREATED } else { StatusCode::OK };
+        let revision = if let Outcome::Done { revision } = record.outcome { revision } else { record.revision_before };
+        let entry = if effect == DELETED {
+            let last = self.version_at(subject, record.revision_before).await?;
+            last.map(|last| Arc::new(last.deleted_at(RevisionKey { revision, sub: 0 })))
+        } else {
+            self.version_at(subject, revision).await?
+        };
+        let Some(entry) = entry else {
+            let status = json!({
+                "kind": "Status", "apiVersion": "v1", "metadata": {"resourceVersion": revision.to_string()}, "status": "Success",
+                "message": "the request was applied; that version of the object is compacted",
+                "details": {"name": subject.rsplit('/').next()}, "code": code.as_u16(),
+            });
+            return Ok(respond(code, status.to_string(), &[]));
+        };
+        let entry = custom::served(api, context, &entry).await?;
+        let object = || codec::decode(context.kind, &entry);
+        Ok(if route.subresource == "scale" {
+            respond(code, subresources::shown_scale(context, &object()?), &[])
+        } else if route.verb == "delete" && effect == DELETED {
+            delete::response(context, route.name, Deleted::Gone(object()?), &[])
+        } else {
+            respond(code, route.form.one(context, cached_forms::json(context.kind, &entry), api.now_us())?, &[])
+        })
+    }
+
+    /// The version that a key had at a revision, unless that is compacted.
+    async fn version_at(&self, key: &str, revision: Revision) -> Result<Option<Arc<Entry>>, Status> {
+        let live = self.api.store.snapshot().get(key.as_bytes()).cloned();
+        if live.as_ref().is_some_and(|entry| entry.mod_revision <= revision) {
+            return Ok(live);
+        }
+        let read = PastRead::of(KeyRange::one(key.to_owned().into()), revision);
+        match self.api.store.read_past(read, self.context.deadline).await {
+            Ok(past) => Ok(past.snapshot.get(key.as_bytes()).cloned()),
+            Err(ReadError::Compacted { .. }) => Ok(None),
+            Err(error) => Err(Status::from_read_error(&error, None)),
+        }
+    }
+}
+
+fn mark_replayed(mut response: Response) -> Response {
+    response.headers_mut().insert(request_id::REPLAYED, HeaderValue::from_static("true"));
+    response
+}

@@ -1,0 +1,139 @@
+//! Request ids: the header `Idempotency-Key`, which gRPC calls carry as metadata.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use api_kinds::Kind;
+use http::{HeaderMap, HeaderName};
+use raft_state::store::Store;
+use raft_state::{Action, ClusterSetting, Command, Expect, Feature, RequestId, RequestRecord};
+use ring::digest;
+
+use crate::{Identity, Status};
+
+/// The header of a request that names its id.
+pub static HEADER: HeaderName = HeaderName::from_static("idempotency-key");
+/// The header of a response that repeats an earlier outcome.
+pub const REPLAYED: &str = "idempotent-replayed";
+
+/// The longest id. A UUID has 36 characters.
+const ID_BYTES_MAX: usize = 255;
+/// A new cluster learns its feature level with its first consistency check, within about a second.
+const LEVEL_WAIT: Duration = Duration::from_secs(3);
+/// Short enough not to delay the first write noticeably.
+const LEVEL_POLL: Duration = Duration::from_millis(20);
+
+/// The id of a request with these headers and this content.
+///
+/// # Errors
+/// 400 unless there is exactly one id of a valid length.
+pub fn parse(headers: &HeaderMap, user: &Identity, content: &[&[u8]]) -> Result<RequestId, Status> {
+    let mut values = headers.get_all(&HEADER).iter();
+    let (Some(id), None) = (values.next(), values.next()) else {
+        return Err(Status::bad_request("Idempotency-Key must be given once"));
+    };
+    if id.is_empty() || id.len() > ID_BYTES_MAX {
+        return Err(Status::bad_request(format!("Idempotency-Key must have 1 to {ID_BYTES_MAX} characters")));
+    }
+    let name = user.user.as_bytes();
+    Ok(RequestId { user: u64::from_le_bytes(hash(&[name])), key: hash(&[name, id.as_bytes()]), content: hash(content) })
+}
+
+fn hash<const BYTES: usize>(parts: &[&[u8]]) -> [u8; BYTES] {
+    let mut sha256 = digest::Context::new(&digest::SHA256);
+    for part in parts {
+        sha256.update(&(part.len() as u64).to_le_bytes());
+        sha256.update(part);
+    }
+    let whole = sha256.finish();
+    std::array::from_fn(|index| whole.as_ref()[index])
+}
+
+/// Checks that all masters know request ids.
+///
+/// # Errors
+/// 501 if they do not: to ignore the id would let a retry be applied twice.
+pub async fn check_support(store: &dyn Store, feature_level: &(dyn Fn() -> u32 + Send + Sync)) -> Result<(), Status> {
+    let is_stored = || store.snapshot().cluster_metadata().setting::<u32>(ClusterSetting::FeatureLevel).is_some();
+    let until = tokio::time::Instant::now() + LEVEL_WAIT;
+    while feature_level() == Feature::Plain as u32 && !is_stored() && tokio::time::Instant::now() < until {
+        tokio::time::sleep(LEVEL_POLL).await;
+    }
+    let needed = Feature::RequestIds as u32;
+    if feature_level() >= needed {
+        return Ok(());
+    }
+    Err(Status::not_implemented(format!(
+        "Idempotency-Key needs feature level {needed} on all masters; finish the upgrade, or send the request without it"
+    )))
+}
+
+/// The record of an id, as far as this master has applied the log.
+///
+/// # Errors
+/// 422 if the id belongs to another request.
+pub fn find(store: &dyn Store, id: &RequestId) -> Result<Option<Arc<RequestRecord>>, Status> {
+    match store.snapshot().request(id) {
+        Some(record) if record.id != *id => {
+            Err(Status::unprocessable("this Idempotency-Key was used for a different request; use a new one"))
+        }
+        record => Ok(record.cloned()),
+    }
+}
+
+/// As [`find`], after the log has recorded the id or refused it as known.
+///
+/// # Errors
+/// Also 503 without a record: the leader refuses ids when the feature level has dropped.
+pub fn recorded(store: &dyn Store, id: &RequestId) -> Result<Arc<RequestRecord>, Status> {
+    find(store, id)?.ok_or_else(|| Status::unavailable("the feature level of the cluster has changed; try again"))
+}
+
+/// The notes of records begin with one of these, followed by the object's key. Notes are stored.
+pub(crate) const CREATED: &str = "C";
+pub(crate) const UPDATED: &str = "U";
+pub(crate) const DELETED: &str = "D";
+/// Followed by a Status.
+pub(crate) const FAILED: &str = "F";
+
+/// One attempt at a REST request with an id.
+#[derive(Debug)]
+pub(crate) struct IdentifiedWrite {
+    id: RequestId,
+    kind: &'static Kind,
+    is_committed: AtomicBool,
+}
+
+impl IdentifiedWrite {
+    pub(crate) fn new(id: RequestId, kind: &'static Kind) -> Self {
+        Self { id, kind, is_committed: AtomicBool::new(false) }
+    }
+
+    /// Whether a write of this kind is the one that the request is for. A request may also write a namespace or a budget.
+    pub(crate) fn awaits(&self, kind: &Kind) -> bool {
+        self.kind.is(kind) && !self.is_committed()
+    }
+
+    /// The command with the id.
+    pub(crate) fn wrap(&self, command: Command) -> Command {
+        let note = command.object_writes().first().map_or_else(String::new, |write| {
+            let effect = match (&write.action, write.expect) {
+                (Action::Delete, _) => DELETED,
+                (Action::Put(_), Expect::Absent) => CREATED,
+                (Action::Put(_), _) => UPDATED,
+            };
+            format!("{effect}{}", String::from_utf8_lossy(&write.key))
+        });
+        Command::Identified(self.id, note, Box::new(command))
+    }
+
+    pub(crate) fn set_committed(&self) {
+        self.is_committed.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the log has taken this attempt's write, and not that of another attempt.
+    pub(crate) fn is_committed(&self) -> bool {
+        self.is_committed.load(Ordering::Relaxed)
+    }
+}
