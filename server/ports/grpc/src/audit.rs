@@ -6,12 +6,13 @@ use axum::extract::Request;
 use axum::middleware::map_request;
 
 /// Calls that change nothing and give out no key and no backup: their verb is `get`, that of all others `post`.
-const READS: [&str; 7] = [
+const READS: [&str; 8] = [
     "Cluster/Authority",
     "Cluster/ListRevocations",
     "Cluster/Status",
     "Maintenance/Hash",
     "Store/Get",
+    "Store/GetLease",
     "Store/List",
     "Store/Watch",
 ];

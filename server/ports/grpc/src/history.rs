@@ -53,10 +53,9 @@ pub(super) async fn page(api: &Router, request: Request<v1::HistoryRequest>) -> 
         .with("user", &asked.user)
         .with("since", &asked.since)
         .with("until", &asked.until)
-        .with("limit", &asked.limit.to_string())
         .with("continue", &asked.continue_token)
         .with_if(asked.objects, "objects", "true");
-    let body = read(call.send_to(api, Method::GET, PATH).await?).await?;
+    let body = call.page(api, PATH, asked.limit).await?;
     let Page { items, r#continue, oldest, oldest_revision, revision } = parse(&body)?;
     let json = |raw: Option<&RawValue>| raw.map(|raw| body.slice_ref(raw.get().as_bytes())).unwrap_or_default();
     let change = |item: Item<'_>| {

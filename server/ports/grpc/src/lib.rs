@@ -7,6 +7,8 @@ mod audit;
 mod backup;
 mod cluster;
 mod deadline;
+mod discovery;
+mod gzip;
 mod history;
 mod join;
 mod maintenance;
@@ -17,6 +19,7 @@ mod rest_call;
 mod revocations;
 mod status;
 mod store;
+mod store_write;
 mod txn;
 
 use std::convert::Infallible;
@@ -70,17 +73,23 @@ pub struct Options {
 pub fn router(options: &Options) -> anyhow::Result<Router> {
     let (reporter, health) = tonic_health::server::health_reporter();
     tokio::spawn(report_health(reporter, options.node.status()));
-    let reflection = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(v1::DESCRIPTORS)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .build_v1()?
-        .max_decoding_message_size(request_body::SMALL_BYTES_MAX);
-    let store = StoreServer::new(store::Service::new(options.node.clone(), options.registry_is_free))
-        .max_decoding_message_size(REQUEST_BYTES_MAX);
+    let reflection = || {
+        tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(v1::DESCRIPTORS)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+    };
+    let reflection_v1 = reflection().build_v1()?.max_decoding_message_size(request_body::SMALL_BYTES_MAX);
+    let reflection_v1alpha = reflection().build_v1alpha()?.max_decoding_message_size(request_body::SMALL_BYTES_MAX);
+    let store = StoreServer::new(store::Service::new(
+        options.node.clone(),
+        options.source.keyring.clone(),
+        options.registry_is_free,
+    ))
+    .max_decoding_message_size(REQUEST_BYTES_MAX);
     let maintenance = MaintenanceServer::new(maintenance::Service::new(options.node.clone(), options.source.clone()));
     let cluster = ClusterServer::new(cluster::Service::new(options.node.clone(), options.credentials.clone()));
     let router = serve(serve(serve(Router::new(), store), maintenance), cluster);
-    let router = serve(serve(router, reflection), health);
+    let router = serve(serve(serve(router, reflection_v1), reflection_v1alpha), health);
     Ok(router.route_layer(middleware::from_fn(authorize)))
 }
 
@@ -108,8 +117,11 @@ async fn authorize(request: Request, next: Next) -> Response {
     }
     let refusal = match request.extensions().get::<api_rest::Identity>() {
         None => Status::unauthenticated("a client certificate is needed"),
-        Some(identity) if identity.is_in("system:masters") || path.starts_with("/grpc.reflection.") => {
-            return next.run(request).await;
+        Some(identity) if identity.is_in("system:masters") => {
+            return next.run(gzip::inflate(request, REQUEST_BYTES_MAX)).await;
+        }
+        Some(_) if path.starts_with("/grpc.reflection.") => {
+            return next.run(gzip::inflate(request, request_body::SMALL_BYTES_MAX)).await;
         }
         Some(identity) => {
             let method = path.trim_start_matches('/');

@@ -31,7 +31,7 @@ pub(super) fn range(keys: Option<v1::KeyRange>) -> Result<KeyRange, Status> {
         Some(End::ToLast(true)) => KeyRange { start: keys.start, end: RangeEnd::Last },
         Some(End::Before(before)) => KeyRange { start: keys.start, end: RangeEnd::Before(before) },
         None | Some(End::Prefix(false) | End::ToLast(false)) if keys.start.is_empty() => {
-            return Err(Status::invalid_argument("no key is empty"));
+            return Err(Status::invalid_argument("key must not be empty"));
         }
         None | Some(End::Prefix(false) | End::ToLast(false)) => KeyRange::one(keys.start),
     };

@@ -12,12 +12,12 @@ use http::Method;
 use serde::Deserialize;
 use tonic::{Request, Response, Status};
 
-use crate::history;
-use crate::rest_call::{RestCall, failure, invalid, parse, read};
+use crate::rest_call::{RestCall, failure, invalid, parse, path, read};
+use crate::{discovery, history, status};
 
 const JSON: &str = "application/json";
-/// The objects of a page when the client names no limit, as with kubectl.
-const PAGE: u32 = 500;
+/// The list of deleted objects is in memory already. This only bounds what an aggregated API may send.
+const LIST_BYTES_MAX: usize = 1 << 30;
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -58,14 +58,16 @@ impl v1::objects_server::Objects for Service {
             .target
             .filter(|target| target.name.is_empty())
             .ok_or_else(|| invalid("a list has a target without a name"))?;
+        // Later pages have the version of the first.
+        let has_version = !list.resource_version.is_empty() && list.continue_token.is_empty();
         let call = call
             .at(&list.at)?
-            .with("resourceVersion", &list.resource_version)
+            .with_if(has_version, "resourceVersion", &list.resource_version)
+            .with_if(has_version, "resourceVersionMatch", "NotOlderThan")
             .with("labelSelector", &list.label_selector)
             .with("fieldSelector", &list.field_selector)
-            .with("limit", &if list.limit == 0 { PAGE } else { list.limit }.to_string())
             .with("continue", &list.continue_token);
-        let body = read(call.send(&self.api, Method::GET, &target).await?).await?;
+        let body = call.page(&self.api, &path(&target)?, list.limit).await?;
         let List { kind, api_version, metadata, items } = parse(&body)?;
         // An object says its type here, which REST leaves to the list for built-in kinds.
         let type_fields =
@@ -82,7 +84,10 @@ impl v1::objects_server::Objects for Service {
         }))
     }
 
-    async fn watch(&self, request: Request<v1::WatchObjectsRequest>) -> Answer<Self::WatchStream> {
+    async fn watch(&self, mut request: Request<v1::WatchObjectsRequest>) -> Answer<Self::WatchStream> {
+        if request.get_ref().resource_version == "0" {
+            request.extensions_mut().insert(api_rest::ResumableWatch);
+        }
         let (call, watch) = RestCall::of(request);
         let target = watch
             .target
@@ -135,6 +140,34 @@ impl v1::objects_server::Objects for Service {
         self.one(call.with_body(JSON, options.to_string().into()), Method::DELETE, delete.target).await
     }
 
+    async fn delete_collection(
+        &self,
+        request: Request<v1::DeleteCollectionRequest>,
+    ) -> Answer<v1::DeleteCollectionResponse> {
+        let (call, delete) = RestCall::of(request);
+        let target = delete.target.unwrap_or_default();
+        if !target.name.is_empty() {
+            return Err(invalid("target.name must be empty"));
+        }
+        let grace_period = delete.grace_period_seconds.map(|seconds| seconds.to_string());
+        let call = call
+            .with("labelSelector", &delete.label_selector)
+            .with("fieldSelector", &delete.field_selector)
+            .with_if(delete.dry_run, "dryRun", "All")
+            .with("propagationPolicy", &delete.propagation_policy)
+            .with("gracePeriodSeconds", &grace_period.unwrap_or_default());
+        let response = call.send(&self.api, Method::DELETE, &target).await.map_err(|mut failure| {
+            failure.metadata_mut().remove(status::APPLIED);
+            failure
+        })?;
+        Ok(Response::new(v1::DeleteCollectionResponse { deleted: count_items(response).await? }))
+    }
+
+    async fn discover(&self, request: Request<v1::DiscoverRequest>) -> Answer<v1::DiscoverResponse> {
+        let (call, _) = RestCall::of(request);
+        Ok(Response::new(v1::DiscoverResponse { resources: discovery::resources(&self.api, call).await? }))
+    }
+
     async fn history(&self, request: Request<v1::HistoryRequest>) -> Answer<v1::HistoryPage> {
         history::page(&self.api, request).await.map(Response::new)
     }
@@ -181,6 +214,13 @@ struct List<'a> {
     metadata: Metadata,
     #[serde(borrow)]
     items: Vec<&'a RawValue>,
+}
+
+/// The length of a list, which may be too large for a message.
+async fn count_items(response: axum::response::Response) -> Result<u64, Status> {
+    let body = axum::body::to_bytes(response.into_body(), LIST_BYTES_MAX).await;
+    let body = body.map_err(|error| Status::internal(format!("cannot count the deleted objects: {error}")))?;
+    Ok(parse::<List<'_>>(&body)?.items.len() as u64)
 }
 
 fn event(line: &Bytes) -> Result<v1::ObjectEvent, Status> {

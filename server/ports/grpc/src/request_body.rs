@@ -12,6 +12,7 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use crate::deadline::deadline;
+use crate::gzip;
 use crate::rest_call::failure;
 
 /// The largest message about an object: gRPC's default, which is above the limit of a REST body, and its frame.
@@ -24,7 +25,13 @@ const SMALL_TIME_LIMIT: Duration = Duration::from_secs(10);
 /// Reads the message of a call once its sender is known, against the sender's allowance.
 pub(super) async fn read_authenticated(State(api): State<Arc<api_rest::Api>>, call: Request, next: Next) -> Response {
     let deadline = deadline(&MetadataMap::from_headers(call.headers().clone()));
-    match api.read_authenticated(call, OBJECT_BYTES_MAX, deadline).await {
+    let read = match api.read_authenticated(call, OBJECT_BYTES_MAX, deadline).await {
+        Ok(call) if gzip::is_used(&call) => {
+            api.read_authenticated(gzip::inflate(call, OBJECT_BYTES_MAX), OBJECT_BYTES_MAX, deadline).await
+        }
+        read => read,
+    };
+    match read {
         Ok(call) => next.run(call).await,
         Err(status) => failure(status.code.into(), &status.to_json()).into_http(),
     }
@@ -32,7 +39,7 @@ pub(super) async fn read_authenticated(State(api): State<Arc<api_rest::Api>>, ca
 
 /// Reads the message of a call that anybody may make.
 pub(super) async fn read_small(call: Request, next: Next) -> Response {
-    let (head, body) = call.into_parts();
+    let (head, body) = gzip::inflate(call, SMALL_BYTES_MAX).into_parts();
     match tokio::time::timeout(SMALL_TIME_LIMIT, to_bytes(body, SMALL_BYTES_MAX)).await {
         Ok(Ok(message)) => next.run(Request::from_parts(head, Body::from(message))).await,
         Ok(Err(error)) => Status::resource_exhausted(format!("cannot read the message: {error}")).into_http(),

@@ -20,7 +20,13 @@ use crate::status::mark_not_applied;
 /// The largest answer that is made a message. A longer list needs a lower limit.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
+/// The items of a page when the client names no limit, as with kubectl.
+const PAGE_ITEMS: u32 = 500;
+/// The JSON of such a page. gRPC clients take 4 MiB, and a message adds less than 1 KiB to each item.
+const PAGE_BYTES_MAX: usize = (4 << 20) - (512 << 10);
+
 /// A request in the making, with the credentials of its call.
+#[derive(Clone)]
 pub(super) struct RestCall {
     headers: HeaderMap,
     extensions: Extensions,
@@ -94,6 +100,26 @@ impl RestCall {
         Self { body, ..self }
     }
 
+    pub(super) fn accepting(mut self, media_type: &'static str) -> Self {
+        self.headers.insert(header::ACCEPT, HeaderValue::from_static(media_type));
+        self
+    }
+
+    /// Reads a page of a list. Without a limit, it asks for fewer and fewer items until the page fits a message.
+    pub(super) async fn page(self, api: &Router, path: &str, limit: u32) -> Result<Bytes, Status> {
+        let mut items = if limit == 0 { PAGE_ITEMS } else { limit };
+        loop {
+            let response = self.clone().with("limit", &items.to_string()).send_to(api, Method::GET, path).await?;
+            if limit != 0 || items == 1 {
+                return read(response).await;
+            }
+            match axum::body::to_bytes(response.into_body(), PAGE_BYTES_MAX).await {
+                Ok(page) => return Ok(page),
+                Err(_) => items = items.div_ceil(4),
+            }
+        }
+    }
+
     /// Sends it; the response is a success.
     pub(super) async fn send(self, api: &Router, method: Method, target: &v1::ObjectRef) -> Result<Response, Status> {
         self.send_to(api, method, &path(target)?).await
@@ -117,7 +143,7 @@ impl RestCall {
 
 /// The refusal of a call that makes no sense.
 pub(super) fn invalid(message: impl Into<String>) -> Status {
-    mark_not_applied(Status::invalid_argument(message))
+    failure(400, &api_rest::Status::bad_request(message).to_json())
 }
 
 /// The whole body of a response.
@@ -155,10 +181,10 @@ pub(super) fn failure(http_code: u64, status: &Value) -> Status {
     if let Ok(reason) = reason.parse() {
         failure.metadata_mut().insert("trireme-reason", reason);
     }
-    if matches!(http_code, 400..=499 | 507) || may_be_repeated { mark_not_applied(failure) } else { failure }
+    if matches!(http_code, 400..=499 | 501 | 507) || may_be_repeated { mark_not_applied(failure) } else { failure }
 }
 
-fn path(target: &v1::ObjectRef) -> Result<String, Status> {
+pub(super) fn path(target: &v1::ObjectRef) -> Result<String, Status> {
     let v1::ObjectRef { api_version, resource, namespace, name, subresource } = target;
     if matches!(subresource.as_str(), "attach" | "exec" | "log" | "portforward" | "proxy") || resource == "watch" {
         return Err(invalid("target: a stream is no object"));

@@ -7,7 +7,7 @@ use tonic::Status;
 use tonic::metadata::MetadataValue;
 
 /// Metadata: "no" when a failed call is known to have changed nothing.
-const APPLIED: &str = "trireme-applied";
+pub(super) const APPLIED: &str = "trireme-applied";
 /// Metadata: the compaction floor, when a revision lies below it.
 const COMPACTED: &str = "trireme-compacted-revision";
 

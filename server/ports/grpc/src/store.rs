@@ -1,4 +1,4 @@
-//! `trireme.v1.Store`: reads, watches, transactions.
+//! `trireme.v1.Store`: reads, watches, transactions and leases.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,12 +8,15 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use raft_node::Node;
-use raft_state::store::{Cursor, EventBatch, PastRead, ReadLevel, Store};
-use raft_state::{Command, Event, KeyRange, Outcome, RangeEnd, Snapshot};
+use raft_state::store::{Cursor, EventBatch, LeaseTime, PastRead, ReadError, ReadLevel, Store};
+use raft_state::txn::OpResponses;
+use raft_state::{Command, Event, KeyRange, Keyring, Outcome, RangeEnd, Refusal, Revision, Snapshot, State, Txn};
 use tonic::{Request, Response, Status};
 
 use crate::deadline::deadline;
 use crate::messages::{LOWEST_KEY, entry, range};
+use crate::status::mark_not_applied;
+use crate::store_write::StoreWrite;
 use crate::{status, txn};
 
 /// About how many bytes a message of a stream holds: gRPC clients take 4 MiB.
@@ -24,15 +27,33 @@ const EVENTS_MAX: usize = 1000;
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 /// The prefix of Kubernetes objects.
 const REGISTRY: &[u8] = b"/registry/";
+/// The shortest and the longest time of a lease, as in etcd's API.
+const TTL_MIN_S: i64 = 2;
+const TTL_MAX_S: i64 = 9_000_000_000;
+
 /// The service.
 pub(super) struct Service {
+    node: Arc<Node>,
+    keyring: Arc<dyn Keyring>,
     store: Arc<dyn Store>,
     registry_is_free: bool,
 }
 
 impl Service {
-    pub(super) fn new(node: Arc<Node>, registry_is_free: bool) -> Self {
-        Self { store: api_rest::quorum::fail_fast(node), registry_is_free }
+    pub(super) fn new(node: Arc<Node>, keyring: Arc<dyn Keyring>, registry_is_free: bool) -> Self {
+        Self { store: api_rest::quorum::fail_fast(node.clone()), node, keyring, registry_is_free }
+    }
+
+    /// The responses of a transaction that was applied after this revision; none if that is compacted.
+    async fn replay(&self, txn: &Txn, revision: Revision, until: Instant) -> Result<OpResponses, Status> {
+        let mut footprint = txn::Footprint::default();
+        footprint.add(txn);
+        let keys = footprint.keys.unwrap_or(KeyRange::one(LOWEST_KEY.into()));
+        match self.store.read_past(PastRead::of(keys, revision), until).await {
+            Ok(past) => Ok(State::replay_txn(past.snapshot, self.keyring.clone(), txn, &footprint.leases)),
+            Err(ReadError::Compacted { .. }) => Ok(OpResponses::default()),
+            Err(error) => Err(status::from_read_error(&error)),
+        }
     }
 
     /// A snapshot in which the first `limit` of the keys are as fresh as requested.
@@ -49,6 +70,13 @@ impl Service {
             Some(Level::Local(true)) => return Ok(self.store.snapshot()),
             Some(Level::AtLeast(revision)) => ReadLevel::AtLeast(revision),
             Some(Level::Exact(revision)) => {
+                if revision > self.store.snapshot().revision() {
+                    let latest = self.store.read(ReadLevel::Linearizable, until).await;
+                    let current = latest.map_err(|error| status::from_read_error(&error))?.revision();
+                    if revision > current {
+                        return Err(status::refused(&Refusal::FutureRevision { requested: revision, current }));
+                    }
+                }
                 let past = self.store.read_past(PastRead { revision, keys, limit }, until).await;
                 return past.map(|past| past.snapshot).map_err(|error| status::from_read_error(&error));
             }
@@ -66,7 +94,7 @@ impl v1::store_server::Store for Service {
         let until = deadline(request.metadata());
         let request = request.into_inner();
         if request.key.is_empty() {
-            return Err(Status::invalid_argument("no key is empty"));
+            return Err(Status::invalid_argument("key must not be empty"));
         }
         let snapshot = self.read(request.freshness, KeyRange::one(request.key.clone()), 1, until).await?;
         let found = snapshot.get(&request.key).map(entry);
@@ -117,20 +145,66 @@ impl v1::store_server::Store for Service {
     }
 
     async fn txn(&self, request: Request<v1::TxnRequest>) -> Result<Response<v1::TxnResponse>, Status> {
-        let until = deadline(request.metadata());
-        let txn = txn::read(request.into_inner())?;
+        let write = StoreWrite::of("Txn", &request)?;
+        let txn = txn::read(request.into_inner()).map_err(mark_not_applied)?;
         if !self.registry_is_free && txn.writes_to(&KeyRange::prefix(REGISTRY.into())) {
-            return Err(Status::permission_denied("keys below /registry/ are written through the Kubernetes API"));
+            let message = "keys below /registry/ are written through the Kubernetes API";
+            return Err(mark_not_applied(Status::permission_denied(message)));
         }
-        let proposed = self.store.propose(vec![Command::EtcdTxn(txn)], until).await;
-        match proposed.map_err(|error| status::from_propose_error(&error))?.into_iter().next() {
-            Some(Outcome::Txn { revision, succeeded, responses }) => {
-                Ok(Response::new(txn::written(revision, succeeded, &responses)))
+        let command = Command::EtcdTxn(txn.clone());
+        let (outcome, record) = write.propose(&self.node, &*self.store, command, String::new()).await?;
+        let Outcome::Txn { revision, succeeded, mut responses } = outcome else { return Err(unexpected(&outcome)) };
+        if let (None, Some(record)) = (&responses.0, record) {
+            responses = self.replay(&txn, record.revision_before, write.until).await?;
+        }
+        Ok(Response::new(txn::written(revision, succeeded, &responses)))
+    }
+
+    async fn grant_lease(&self, request: Request<v1::GrantLeaseRequest>) -> Result<Response<v1::Lease>, Status> {
+        let write = StoreWrite::of("GrantLease", &request)?;
+        let ttl_s = request.get_ref().ttl_seconds;
+        if !(1..=TTL_MAX_S).contains(&ttl_s) {
+            return Err(mark_not_applied(Status::invalid_argument(format!("ttl_seconds must be 1 to {TTL_MAX_S}"))));
+        }
+        let ttl_s = ttl_s.max(TTL_MIN_S);
+        let id = rand::random_range(1..=i64::MAX);
+        let command = Command::LeaseGrant { id, ttl_s };
+        let (_, record) = write.propose(&self.node, &*self.store, command, id.to_string()).await?;
+        let id = record.and_then(|first| first.note.parse().ok()).unwrap_or(id);
+        Ok(Response::new(v1::Lease { id, ttl_seconds: ttl_s, remaining_ms: ttl_s * 1000 }))
+    }
+
+    async fn renew_lease(&self, request: Request<v1::LeaseRef>) -> Result<Response<v1::Lease>, Status> {
+        let id = request.get_ref().id;
+        lease(id, self.store.lease_keep_alive(vec![id], deadline(request.metadata())).await)
+    }
+
+    async fn get_lease(&self, request: Request<v1::LeaseRef>) -> Result<Response<v1::Lease>, Status> {
+        let id = request.get_ref().id;
+        lease(id, self.store.lease_times(vec![id], deadline(request.metadata())).await)
+    }
+
+    async fn revoke_lease(&self, request: Request<v1::LeaseRef>) -> Result<Response<v1::RevokeLeaseResponse>, Status> {
+        let write = StoreWrite::of("RevokeLease", &request)?;
+        let command = Command::LeaseRevoke { id: request.get_ref().id };
+        match write.propose(&self.node, &*self.store, command, String::new()).await?.0 {
+            Outcome::LeaseEnded { revision, deleted } => {
+                Ok(Response::new(v1::RevokeLeaseResponse { revision, deleted }))
             }
-            Some(Outcome::Refused(refusal)) => Err(status::refused(&refusal)),
-            other => Err(Status::internal(format!("a transaction came to {other:?}"))),
+            other => Err(unexpected(&other)),
         }
     }
+}
+
+fn unexpected(outcome: &Outcome) -> Status {
+    Status::internal(format!("unexpected outcome {outcome:?}"))
+}
+
+fn lease(id: i64, times: Result<Vec<Option<LeaseTime>>, ReadError>) -> Result<Response<v1::Lease>, Status> {
+    let time = times.map_err(|error| status::from_read_error(&error))?.pop().flatten();
+    let time = time.ok_or_else(|| status::refused(&Refusal::LeaseNotFound))?;
+    let remaining_ms = i64::try_from(time.left.as_millis()).unwrap_or(i64::MAX);
+    Ok(Response::new(v1::Lease { id, ttl_seconds: time.granted_s, remaining_ms }))
 }
 
 /// The messages of a list that are not sent yet. The snapshot does not change, however long the client takes.
@@ -154,7 +228,8 @@ impl Iterator for Listing {
                 response.more = true;
                 return Some(response);
             }
-            if bytes >= MESSAGE_BYTES {
+            bytes += found.key.len() + if self.keys_only { 0 } else { found.value_len() } + 64;
+            if bytes > MESSAGE_BYTES && !response.entries.is_empty() {
                 self.keys = Some(KeyRange { start: found.key_bytes(), end: keys.end });
                 return Some(response);
             }
@@ -163,7 +238,6 @@ impl Iterator for Listing {
             if self.keys_only {
                 sent.value.clear();
             }
-            bytes += sent.key.len() + sent.value.len() + 64;
             response.entries.push(sent);
         }
         Some(response)
@@ -183,8 +257,15 @@ struct Watch {
 impl Watch {
     /// Waits for events, or until a progress message is due.
     async fn next(&mut self) -> Result<Vec<v1::WatchResponse>, Status> {
+        let mut reached = self.progress;
         loop {
-            let mut batch = self.cursor.next(EVENTS_MAX).await.map_err(|error| status::from_watch_error(&error))?;
+            let mut batch = tokio::select! {
+                batch = self.cursor.next(EVENTS_MAX) => batch.map_err(|error| status::from_watch_error(&error))?,
+                () = tokio::time::sleep_until((self.sent + PROGRESS_EVERY).into()), if reached > self.progress => {
+                    EventBatch { events: Vec::new(), progress: reached }
+                }
+            };
+            reached = batch.progress;
             batch.events.retain(|event| self.keys.contains(&event.entry.key));
             if !batch.events.is_empty() || self.sent.elapsed() >= PROGRESS_EVERY {
                 self.sent = Instant::now();
@@ -199,14 +280,14 @@ impl Watch {
         let mut message = v1::WatchResponse::default();
         let mut bytes = 0;
         for event in batch.events {
-            if bytes >= MESSAGE_BYTES {
+            let sent = self.event(&event);
+            let size = prost::Message::encoded_len(&sent);
+            if bytes + size > MESSAGE_BYTES && !message.events.is_empty() {
                 message.progress = self.progress.max(event.revision - 1);
                 messages.push(std::mem::take(&mut message));
                 bytes = 0;
             }
-            let sent = self.event(&event);
-            bytes += event.entry.key.len() + event.entry.value_len() + 64;
-            bytes += sent.previous.as_ref().map_or(0, |previous| previous.key.len() + previous.value.len());
+            bytes += size;
             message.events.push(sent);
         }
         self.progress = batch.progress;

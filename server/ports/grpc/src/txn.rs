@@ -1,8 +1,8 @@
 //! Converts transactions between gRPC messages and the state's types.
 
 use api_proto::v1;
-use raft_state::Txn;
 use raft_state::txn::{Compare, Delete, Op, OpResponse, OpResponses, Operand, Put, RangeRead, Relation, TxnResult};
+use raft_state::{KeyRange, RangeEnd, Txn};
 use tonic::Status;
 
 use crate::messages::{entry, range};
@@ -64,13 +64,48 @@ fn operation(op: v1::Op) -> Result<Op, Status> {
             count_only: false,
             bounds: Default::default(),
         }),
-        Wire::Put(put) if put.key.is_empty() => return Err(Status::invalid_argument("no key is empty")),
+        Wire::Put(put) if put.key.is_empty() => return Err(Status::invalid_argument("key must not be empty")),
         Wire::Put(put) => {
             Op::Put(Put { key: put.key, value: Some(put.value), lease: Some(put.lease), want_previous: false })
         }
         Wire::Delete(delete) => Op::Delete(Delete { keys: range(delete.keys)?, want_previous: false }),
         Wire::Txn(txn) => Op::Txn(level(txn)?),
     })
+}
+
+/// What a transaction may read or write.
+#[derive(Default)]
+pub(super) struct Footprint {
+    /// The smallest range with all of its keys.
+    pub(super) keys: Option<KeyRange>,
+    pub(super) leases: Vec<i64>,
+}
+
+impl Footprint {
+    pub(super) fn add(&mut self, txn: &Txn) {
+        txn.compares.iter().for_each(|compare| self.cover(&compare.keys));
+        for op in txn.then.iter().chain(&txn.otherwise) {
+            match op {
+                Op::Range(RangeRead { keys, .. }) | Op::Delete(Delete { keys, .. }) => self.cover(keys),
+                Op::Put(put) => {
+                    self.cover(&KeyRange::one(put.key.clone()));
+                    self.leases.extend(put.lease);
+                }
+                Op::Txn(nested) => self.add(nested),
+            }
+        }
+    }
+
+    fn cover(&mut self, more: &KeyRange) {
+        let end_of = |keys: &KeyRange| match &keys.end {
+            RangeEnd::Same => Some(bytes::Bytes::from([&keys.start[..], b"\0"].concat())),
+            RangeEnd::Before(end) => Some(end.clone()),
+            RangeEnd::Last => None,
+        };
+        let keys = self.keys.as_ref().unwrap_or(more);
+        let end = end_of(keys).zip(end_of(more)).map_or(RangeEnd::Last, |(a, b)| RangeEnd::Before(a.max(b)));
+        self.keys = Some(KeyRange { start: keys.start.clone().min(more.start.clone()), end });
+    }
 }
 
 /// The response to a transaction.
@@ -115,8 +150,8 @@ mod tests {
         };
         check("nothing", v1::TxnRequest::default(), Ok(()));
         check("a put", op(put("a")), Ok(()));
-        check("a put of no key", op(put("")), Err("no key is empty"));
-        check("a put in a transaction within", op(v1::op::Op::Txn(op(put("")))), Err("no key is empty"));
+        check("a put of no key", op(put("")), Err("key must not be empty"));
+        check("a put in a transaction within", op(v1::op::Op::Txn(op(put("")))), Err("key must not be empty"));
         check("a deletion of no keys", op(v1::op::Op::Delete(v1::DeleteOp::default())), Err("no keys are named"));
         let bare = v1::Compare { keys: key("a"), ..Default::default() };
         let compares = v1::TxnRequest { compares: vec![bare], ..Default::default() };

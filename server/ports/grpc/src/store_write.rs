@@ -1,0 +1,73 @@
+//! A write of `trireme.v1.Store`. With a request id it is applied once, however often it is sent.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use api_rest::request_id;
+use raft_node::Node;
+use raft_state::store::Store;
+use raft_state::{Command, Outcome, Refusal, RequestId, RequestRecord};
+use tonic::{Request, Status};
+
+use crate::deadline::deadline;
+use crate::rest_call::failure;
+use crate::status::{self, mark_not_applied};
+
+/// A call that writes.
+pub(super) struct StoreWrite {
+    id: Option<RequestId>,
+    pub(super) until: Instant,
+}
+
+impl StoreWrite {
+    pub(super) fn of(method: &str, request: &Request<impl prost::Message>) -> Result<Self, Status> {
+        let headers: &http::HeaderMap = request.metadata().as_ref();
+        let mut write = Self { id: None, until: deadline(request.metadata()) };
+        if headers.contains_key(&request_id::HEADER) {
+            let user =
+                request.extensions().get().ok_or_else(|| Status::unauthenticated("a request id needs a user"))?;
+            let content = request.get_ref().encode_to_vec();
+            write.id = Some(request_id::parse(headers, user, &[method.as_bytes(), &content]).map_err(refusal)?);
+        }
+        Ok(write)
+    }
+
+    /// Proposes a command. Returns the outcome of the attempt that counts, and the record of its id, which has that attempt's note.
+    pub(super) async fn propose(
+        &self,
+        node: &Node,
+        store: &dyn Store,
+        mut command: Command,
+        note: String,
+    ) -> Result<(Outcome, Option<Arc<RequestRecord>>), Status> {
+        let mut record = None;
+        if let Some(id) = self.id {
+            let level = || node.levels().cluster().min(node.levels().own());
+            request_id::check_support(store, &level).await.map_err(refusal)?;
+            // A store that has become full would refuse the proposal of a retry.
+            record = request_id::find(store, &id).map_err(refusal)?;
+            command = Command::Identified(id, note, Box::new(command));
+        }
+        let mut outcome = Outcome::Refused(Refusal::FALSE_PREMISE);
+        if record.is_none() {
+            let proposed = store.propose(vec![command], self.until).await;
+            let mut outcomes = proposed.map_err(|error| status::from_propose_error(&error))?;
+            outcome = outcomes.pop().ok_or_else(|| Status::internal("a command has no outcome"))?;
+        }
+        if let Some(id) = &self.id {
+            if outcome == Outcome::Refused(Refusal::FALSE_PREMISE) {
+                outcome = request_id::recorded(store, id).map_err(refusal)?.outcome.clone();
+            }
+            record = request_id::find(store, id).map_err(refusal)?;
+        }
+        match outcome {
+            Outcome::Refused(unknown @ Refusal::OutcomeUnknown) => Err(status::refused(&unknown)),
+            Outcome::Refused(refusal) => Err(mark_not_applied(status::refused(&refusal))),
+            outcome => Ok((outcome, record)),
+        }
+    }
+}
+
+fn refusal(status: api_rest::Status) -> Status {
+    failure(status.code.into(), &status.to_json())
+}
