@@ -86,7 +86,7 @@ mod tests {
             assert_eq!((is_transient(&status), was_not_applied(&status)), (passes, untouched), "{status:?}");
         };
         check(Status::unavailable("stopping"), true, false);
-        check(Status::invalid_argument("no key is empty"), false, false);
+        check(Status::invalid_argument("key must not be empty"), false, false);
         check(Status::internal("a defect"), false, false);
         let mut full = Status::resource_exhausted("the disk is full");
         check(full.clone(), false, false);

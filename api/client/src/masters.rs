@@ -1,11 +1,13 @@
 //! Connections to the masters, failover between them, and the retry policy of calls.
 
 use std::future::Future;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use rand::Rng;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Request, Response, Status};
 
@@ -14,6 +16,8 @@ use crate::error::{is_transient, was_not_applied};
 
 /// A master that does not accept within this is passed over.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+/// The kernel accepts connections for a master that is frozen. Masters give a handshake as long.
+const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
 /// A connection on which nothing has been heard for so long is asked, and given up when it stays silent.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// The first pause once every master has failed; doubles with each round.
@@ -39,10 +43,19 @@ pub struct Options {
 pub struct Tls {
     /// The cluster's authority.
     pub ca_pem: String,
-    /// The client's certificate.
+    /// The client's certificate; empty for a client with a token.
     pub cert_pem: String,
     /// Its key.
     pub key_pem: String,
+}
+
+/// A bearer token.
+#[derive(Clone, Debug)]
+pub enum Token {
+    /// The token itself.
+    Text(String),
+    /// A file, which is read for each call because tokens are rotated.
+    File(PathBuf),
 }
 
 /// The client. Clones share its connections.
@@ -57,6 +70,7 @@ pub(crate) struct Masters {
     /// Which of them is in use; counts up, modulo their number.
     current: AtomicUsize,
     deadline: Duration,
+    token: Option<Token>,
 }
 
 /// How far a call may go in trying again.
@@ -66,6 +80,8 @@ pub(crate) enum RetryPolicy {
     Always,
     /// Only when it is known to have changed nothing.
     IfNotApplied,
+    /// With a request id, so that it is applied once.
+    WithId,
 }
 
 impl Client {
@@ -74,6 +90,10 @@ impl Client {
     /// # Errors
     /// [`Error::Setup`] when there is no master, or an address or certificate cannot be read.
     pub fn new(options: &Options) -> Result<Self, Error> {
+        Self::with_token(options, None)
+    }
+
+    pub(crate) fn with_token(options: &Options, token: Option<Token>) -> Result<Self, Error> {
         if options.masters.is_empty() {
             return Err(Error::Setup("no master is named".to_owned()));
         }
@@ -81,7 +101,7 @@ impl Client {
         let channels = channels.collect::<Result<Vec<_>, _>>()?;
         // Clients begin at different masters, so that they share the load.
         let current = AtomicUsize::new(rand::rng().random_range(0..channels.len()));
-        Ok(Self { masters: Arc::new(Masters { channels, current, deadline: options.deadline }) })
+        Ok(Self { masters: Arc::new(Masters { channels, current, deadline: options.deadline, token }) })
     }
 }
 
@@ -93,9 +113,11 @@ fn channel(master: &str, tls: Option<&Tls>) -> Result<Channel, Error> {
     let scheme = if tls.is_some() { "https" } else { "http" };
     let mut endpoint = Endpoint::from_shared(format!("{scheme}://{master}")).map_err(setup)?;
     if let Some(tls) = tls {
-        let config = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(&tls.ca_pem))
-            .identity(Identity::from_pem(&tls.cert_pem, &tls.key_pem));
+        let mut config =
+            ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&tls.ca_pem)).timeout(HANDSHAKE_LIMIT);
+        if !tls.cert_pem.is_empty() || !tls.key_pem.is_empty() {
+            config = config.identity(Identity::from_pem(&tls.cert_pem, &tls.key_pem));
+        }
         endpoint = endpoint.tls_config(config).map_err(setup)?;
     }
     Ok(endpoint
@@ -125,10 +147,26 @@ impl Masters {
         Instant::now() + self.deadline
     }
 
+    /// A request with the bearer token.
+    pub(crate) fn request<M>(&self, message: M) -> Result<Request<M>, Status> {
+        let mut request = Request::new(message);
+        let token = match &self.token {
+            None => return Ok(request),
+            Some(Token::Text(token)) => token.clone(),
+            Some(Token::File(path)) => std::fs::read_to_string(path)
+                .map_err(|error| Status::unauthenticated(format!("{}: {error}", path.display())))?,
+        };
+        let value = format!("Bearer {}", token.trim()).parse();
+        request
+            .metadata_mut()
+            .insert("authorization", value.map_err(|_| Status::unauthenticated("the token must be one line"))?);
+        Ok(request)
+    }
+
     /// Makes a call, at other masters too while that is safe and there is time.
     pub(crate) async fn call<M, T, F>(
         &self,
-        retry: RetryPolicy,
+        mut retry: RetryPolicy,
         message: M,
         send: impl Fn(Channel, Request<M>) -> F,
     ) -> Result<T, Error>
@@ -138,11 +176,20 @@ impl Masters {
     {
         let until = self.until();
         let mut backoff = Backoff::new(self.channels.len());
+        let template = self.request(())?;
+        let id: AsciiMetadataValue = format!("{:032x}", rand::random::<u128>()).parse().expect("digits are ASCII");
+        let mut may_be_applied = false;
         loop {
             let left = until.saturating_duration_since(Instant::now());
             let (number, channel) = self.channel();
             let mut request = Request::new(message.clone());
+            *request.metadata_mut() = template.metadata().clone();
             request.set_timeout(left);
+            if retry == RetryPolicy::WithId {
+                request.metadata_mut().insert("idempotency-key", id.clone());
+                // Masters of earlier releases would ignore the id, but they refuse gzip. A message need not use the encoding.
+                request.metadata_mut().insert("grpc-encoding", AsciiMetadataValue::from_static("gzip"));
+            }
             let status = match tokio::time::timeout(left, send(channel, request)).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => status,
@@ -154,11 +201,18 @@ impl Masters {
             // Also when this call cannot be repeated: the next one must not wait for the same master.
             if is_transient(&status) || is_outcome_open(&status) {
                 self.fail_over(number);
+                may_be_applied |= retry == RetryPolicy::WithId && !was_not_applied(&status);
+            } else if may_be_applied && is_inconclusive(&status) {
+                return Err(Error::OutcomeUnknown(status.message().to_owned()));
+            } else if retry == RetryPolicy::WithId && status.code() == Code::Unimplemented {
+                retry = RetryPolicy::IfNotApplied;
+                continue;
             }
             let status = repeatable(retry, status)?;
             let pause = backoff.next();
             if Instant::now() + pause >= until {
                 return Err(match status.source_is_transport() {
+                    _ if may_be_applied => Error::OutcomeUnknown(status.message().to_owned()),
                     true => Error::Unreachable(status.message().to_owned()),
                     false => Error::Refused(Box::new(status)),
                 });
@@ -182,7 +236,7 @@ impl Origin for Status {
 fn out_of_time(retry: RetryPolicy, what: String) -> Error {
     match retry {
         RetryPolicy::Always => Error::Unreachable(what),
-        RetryPolicy::IfNotApplied => Error::OutcomeUnknown(what),
+        RetryPolicy::IfNotApplied | RetryPolicy::WithId => Error::OutcomeUnknown(what),
     }
 }
 
@@ -191,9 +245,14 @@ fn is_outcome_open(status: &Status) -> bool {
     matches!(status.code(), Code::DeadlineExceeded | Code::Unknown | Code::Cancelled)
 }
 
+/// Whether a master may say this before it looks up the request id, so that it tells nothing about an earlier attempt.
+fn is_inconclusive(status: &Status) -> bool {
+    matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied | Code::Unimplemented | Code::Internal)
+}
+
 /// The status when the call may be repeated; otherwise the error for the caller.
 fn repeatable(retry: RetryPolicy, status: Status) -> Result<Status, Error> {
-    let passes = is_transient(&status);
+    let passes = is_transient(&status) || (retry == RetryPolicy::WithId && is_outcome_open(&status));
     if retry == RetryPolicy::IfNotApplied && (passes || is_outcome_open(&status)) && !was_not_applied(&status) {
         return Err(Error::OutcomeUnknown(status.message().to_owned()));
     }
@@ -295,6 +354,29 @@ mod tests {
             };
             client.masters.call(RetryPolicy::IfNotApplied, (), send).await.unwrap_err();
             assert_eq!(client.masters.channel().0, before + moves, "{code:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_write_keeps_its_id_and_drops_it_only_when_that_is_safe() {
+        let masters = vec!["127.0.0.1:1".to_owned()];
+        let client = Client::new(&Options { masters, tls: None, deadline: Duration::from_secs(60) }).unwrap();
+        for (failures, expected, is_unknown) in [
+            (&[Code::Unavailable, Code::DeadlineExceeded][..], &[true, true, true][..], false),
+            (&[Code::Unimplemented], &[true, false], false),
+            (&[Code::Unimplemented, Code::Unavailable], &[true, false], true),
+            (&[Code::Unavailable, Code::Unimplemented], &[true, true], true),
+        ] {
+            let ids = std::cell::RefCell::new(Vec::new());
+            let send = |_, request: Request<()>| {
+                let failure = failures.get(ids.borrow().len());
+                ids.borrow_mut().push(request.metadata().get("idempotency-key").cloned());
+                std::future::ready(failure.map_or(Ok(Response::new(())), |code| Err(Status::new(*code, ""))))
+            };
+            let outcome = client.masters.call(RetryPolicy::WithId, (), send).await;
+            let ids = ids.into_inner();
+            let has_first_id: Vec<bool> = ids.iter().map(|id| id.is_some() && *id == ids[0]).collect();
+            assert_eq!((&has_first_id[..], matches!(outcome, Err(Error::OutcomeUnknown(_)))), (expected, is_unknown));
         }
     }
 

@@ -1,5 +1,6 @@
 //! Calls of the `Objects` service: Kubernetes objects of every kind, as JSON.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use api_proto::v1;
@@ -55,48 +56,70 @@ impl Client {
     /// Creates an object.
     ///
     /// # Errors
-    /// What the API refuses; [`Error::OutcomeUnknown`] when the answer is lost.
+    /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the deadline.
     pub async fn create_object(&self, request: v1::WriteObjectRequest) -> Result<v1::Object, Error> {
         let send = |channel, request| async move { objects(channel).create(request).await };
-        self.masters.call(RetryPolicy::IfNotApplied, request, send).await
+        self.masters.call(RetryPolicy::WithId, request, send).await
     }
 
     /// Replaces an object.
     ///
     /// # Errors
-    /// What the API refuses; [`Error::OutcomeUnknown`] when the answer is lost.
+    /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the deadline.
     pub async fn update_object(&self, request: v1::WriteObjectRequest) -> Result<v1::Object, Error> {
         let send = |channel, request| async move { objects(channel).update(request).await };
-        self.masters.call(RetryPolicy::IfNotApplied, request, send).await
+        self.masters.call(RetryPolicy::WithId, request, send).await
     }
 
     /// Patches or applies an object.
     ///
     /// # Errors
-    /// What the API refuses; [`Error::OutcomeUnknown`] when the answer is lost.
+    /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the deadline.
     pub async fn patch_object(&self, request: v1::PatchObjectRequest) -> Result<v1::Object, Error> {
         let send = |channel, request| async move { objects(channel).patch(request).await };
-        self.masters.call(RetryPolicy::IfNotApplied, request, send).await
+        self.masters.call(RetryPolicy::WithId, request, send).await
     }
 
     /// Deletes an object.
     ///
     /// # Errors
-    /// What the API refuses; [`Error::OutcomeUnknown`] when the answer is lost.
+    /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the deadline.
     pub async fn delete_object(&self, request: v1::DeleteObjectRequest) -> Result<v1::Object, Error> {
         let send = |channel, request| async move { objects(channel).delete(request).await };
-        self.masters.call(RetryPolicy::IfNotApplied, request, send).await
+        self.masters.call(RetryPolicy::WithId, request, send).await
     }
 
-    /// Watches the changes after the `resource_version` of a list or an object.
+    /// Deletes the objects that the selectors match.
+    ///
+    /// # Errors
+    /// As [`Client::delete_object`]. Some objects may be deleted.
+    pub async fn delete_collection(
+        &self,
+        request: v1::DeleteCollectionRequest,
+    ) -> Result<v1::DeleteCollectionResponse, Error> {
+        let send = |channel, request| async move { objects(channel).delete_collection(request).await };
+        self.masters.call(RetryPolicy::WithId, request, send).await
+    }
+
+    /// The resources that the cluster serves.
+    ///
+    /// # Errors
+    /// When no master answers.
+    pub async fn discover(&self) -> Result<v1::DiscoverResponse, Error> {
+        let send = |channel, request| async move { objects(channel).discover(request).await };
+        self.masters.call(RetryPolicy::Always, v1::DiscoverRequest {}, send).await
+    }
+
+    /// Watches the changes after the `resource_version` of a list or an object. With "0" all objects come first, and one
+    /// bookmark ends them.
     ///
     /// # Errors
     /// [`Error::Setup`] without one: such a watch could not go on at another master.
     pub fn watch_objects(&self, request: v1::WatchObjectsRequest) -> Result<ObjectWatch, Error> {
-        if matches!(request.resource_version.as_str(), "" | "0") {
+        if request.resource_version.is_empty() {
             return Err(Error::Setup("a watch begins at the resource_version of a list".to_owned()));
         }
-        Ok(ObjectWatch { masters: self.masters.clone(), request, master: 0, stream: None })
+        Ok(ObjectWatch { masters: self.masters.clone(), request, master: 0, stream: None, held: VecDeque::new() })
     }
 }
 
@@ -109,6 +132,8 @@ pub struct ObjectWatch {
     /// The number of the stream's channel.
     master: usize,
     stream: Option<Streaming<v1::ObjectEvent>>,
+    /// Initial objects are held back until they are all there: their versions may be too old to resume from.
+    held: VecDeque<v1::ObjectEvent>,
 }
 
 impl ObjectWatch {
@@ -119,11 +144,16 @@ impl ObjectWatch {
     pub async fn next(&mut self) -> Result<v1::ObjectEvent, Error> {
         let mut backoff = Backoff::of(&self.masters);
         loop {
+            if self.request.resource_version != "0"
+                && let Some(event) = self.held.pop_front()
+            {
+                return Ok(event);
+            }
             match self.receive().await {
-                Ok(event) if event.r#type() == v1::object_event::Type::Bookmark => {}
-                Ok(event) => return Ok(event),
+                Ok(()) => {}
                 Err(status) if is_transient(&status) || status.code() == Code::DeadlineExceeded => {
                     self.stream = None;
+                    self.held.clear();
                     self.masters.fail_over(self.master);
                     tokio::time::sleep(backoff.next()).await;
                 }
@@ -132,19 +162,26 @@ impl ObjectWatch {
         }
     }
 
-    async fn receive(&mut self) -> Result<v1::ObjectEvent, Status> {
+    async fn receive(&mut self) -> Result<(), Status> {
         let stream = match &mut self.stream {
             Some(stream) => stream,
             closed => {
                 let (master, channel) = self.masters.channel();
                 self.master = master;
-                closed.insert(objects(channel).watch(self.request.clone()).await?.into_inner())
+                closed.insert(objects(channel).watch(self.masters.request(self.request.clone())?).await?.into_inner())
             }
         };
         let event = stream.message().await?.ok_or_else(|| Status::unavailable("the watch ended"))?;
-        if let Some(object) = &event.object {
+        let is_initial = self.request.resource_version == "0";
+        let is_bookmark = event.r#type() == v1::object_event::Type::Bookmark;
+        if (!is_initial || is_bookmark)
+            && let Some(object) = &event.object
+        {
             self.request.resource_version.clone_from(&object.resource_version);
         }
-        Ok(event)
+        if is_initial || !is_bookmark {
+            self.held.push_back(event);
+        }
+        Ok(())
     }
 }

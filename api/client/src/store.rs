@@ -44,7 +44,7 @@ impl Client {
     /// [`Error::OutcomeUnknown`] when it may have been applied; with any other error it was not.
     pub async fn txn(&self, txn: v1::TxnRequest) -> Result<v1::TxnResponse, Error> {
         let send = |channel, request| async move { store_client(channel).txn(request).await };
-        self.masters.call(RetryPolicy::IfNotApplied, txn, send).await
+        self.masters.call(RetryPolicy::WithId, txn, send).await
     }
 
     /// Writes a key; the revision that it took.
@@ -85,12 +85,49 @@ impl Client {
     /// # Errors
     /// As [`Client::txn`].
     pub async fn delete(&self, key: impl Into<Bytes>) -> Result<bool, Error> {
-        let delete = v1::op::Op::Delete(v1::DeleteOp { keys: Some(one(key.into())) });
-        let txn = v1::TxnRequest { then: vec![v1::Op { op: Some(delete) }], ..Default::default() };
-        let response = self.txn(txn).await?;
-        Ok(matches!(
-            response.results.first().and_then(|r| r.result.as_ref()),
-            Some(v1::op_result::Result::Delete(v1::DeleteResult { deleted: 1.. }))
-        ))
+        let keys = Some(one(key.into()));
+        let exists = v1::Compare {
+            keys: keys.clone(),
+            relation: v1::compare::Relation::Greater.into(),
+            operand: Some(v1::compare::Operand::Version(0)),
+        };
+        let then = vec![v1::Op { op: Some(v1::op::Op::Delete(v1::DeleteOp { keys })) }];
+        Ok(self.txn(v1::TxnRequest { compares: vec![exists], then, ..Default::default() }).await?.succeeded)
+    }
+
+    /// Creates a lease.
+    ///
+    /// # Errors
+    /// As [`Client::txn`].
+    pub async fn grant_lease(&self, ttl_seconds: i64) -> Result<v1::Lease, Error> {
+        let send = |channel, request| async move { store_client(channel).grant_lease(request).await };
+        self.masters.call(RetryPolicy::WithId, v1::GrantLeaseRequest { ttl_seconds }, send).await
+    }
+
+    /// Gives a lease its full time again.
+    ///
+    /// # Errors
+    /// `NOT_FOUND` when the lease has ended.
+    pub async fn renew_lease(&self, id: i64) -> Result<v1::Lease, Error> {
+        let send = |channel, request| async move { store_client(channel).renew_lease(request).await };
+        self.masters.call(RetryPolicy::Always, v1::LeaseRef { id }, send).await
+    }
+
+    /// The time that a lease has left.
+    ///
+    /// # Errors
+    /// `NOT_FOUND` when the lease has ended.
+    pub async fn get_lease(&self, id: i64) -> Result<v1::Lease, Error> {
+        let send = |channel, request| async move { store_client(channel).get_lease(request).await };
+        self.masters.call(RetryPolicy::Always, v1::LeaseRef { id }, send).await
+    }
+
+    /// Ends a lease and deletes its keys.
+    ///
+    /// # Errors
+    /// `NOT_FOUND` when the lease has ended.
+    pub async fn revoke_lease(&self, id: i64) -> Result<v1::RevokeLeaseResponse, Error> {
+        let send = |channel, request| async move { store_client(channel).revoke_lease(request).await };
+        self.masters.call(RetryPolicy::WithId, v1::LeaseRef { id }, send).await
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api_proto::v1;
-use tonic::{Request, Streaming};
+use tonic::Streaming;
 
 use crate::Error;
 use crate::error::is_transient;
@@ -103,7 +103,7 @@ impl Watch {
             with_previous: self.with_previous,
         };
         self.position.resume();
-        match store_client(channel).watch(Request::new(request)).await {
+        match store_client(channel).watch(self.masters.request(request)?).await {
             Ok(response) => {
                 self.stream = Some((number, response.into_inner()));
                 Ok(())

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use api_client::{Client, Error, Freshness, Options, Tls, v1};
+use api_client::{Client, Config, Error, Freshness, Options, Tls, v1};
 use tests_e2e::cluster::Cluster;
 
 /// A client of some masters, by their index.
@@ -24,6 +24,7 @@ async fn grpc_api_serves_at_every_master_through_a_failover() -> Result<()> {
     reads_and_writes(&cluster, &all).await?;
     objects_are_read_but_not_written(&all).await?;
     anonymous_clients_are_refused(&cluster).await?;
+    connects_from_a_kubeconfig_or_a_service_account(&cluster).await?;
     watch_resumes_at_another_master(&cluster, &all).await
 }
 
@@ -63,6 +64,47 @@ async fn objects_are_read_but_not_written(all: &Client) -> Result<()> {
     Ok(())
 }
 
+async fn connects_from_a_kubeconfig_or_a_service_account(cluster: &Cluster) -> Result<()> {
+    let master = cluster.api(0).to_string();
+    let kubeconfig = format!(
+        "current-context: b\ncontexts:\n- name: a\n- context: {{cluster: c, user: u}}\n  name: b\n\
+         clusters:\n- name: c\n  cluster: {{server: 'https://{master}', certificate-authority: ca.crt}}\n\
+         users:\n- name: u\n  user:\n    token: null\n    client-certificate: admin.crt\n    client-key: admin.key\n"
+    );
+    let path = cluster.dir().join("other.yaml");
+    std::fs::write(&path, format!("{kubeconfig}    as: jane\n"))?;
+    assert!(matches!(Config::from_kubeconfig(&path), Err(Error::Setup(_))));
+    std::fs::write(&path, kubeconfig)?;
+    let admin = Config::from_kubeconfig(&path)?.connect()?;
+    let account = |subresource| {
+        let [api_version, resource, namespace, name, subresource] =
+            ["v1", "serviceaccounts", "default", "robot", subresource].map(str::to_owned);
+        Some(v1::ObjectRef { api_version, resource, namespace, name, subresource })
+    };
+    let create = |target| {
+        admin.create_object(v1::WriteObjectRequest {
+            target,
+            json: r#"{"metadata": {"name": "robot"}}"#.into(),
+            options: None,
+        })
+    };
+    let created = create(account("")).await?;
+    let mut watch = admin.watch_objects(v1::WatchObjectsRequest {
+        target: account(""),
+        resource_version: "0".into(),
+        ..Default::default()
+    })?;
+    assert_eq!(watch.next().await?.object, Some(created));
+    assert_eq!(watch.next().await?.r#type(), v1::object_event::Type::Bookmark);
+
+    let issued: serde_json::Value = serde_json::from_slice(&create(account("token")).await?.json)?;
+    std::fs::write(cluster.dir().join("token"), issued["status"]["token"].as_str().context("a token")?)?;
+    let robot = Config::from_service_account(cluster.dir(), &master)?.connect()?;
+    assert!(robot.discover().await?.resources.iter().any(|resource| resource.kind == "Pod"));
+    assert_eq!(robot.put("/app/a", "").await.unwrap_err().code(), Some(tonic::Code::PermissionDenied));
+    Ok(())
+}
+
 async fn anonymous_clients_are_refused(cluster: &Cluster) -> Result<()> {
     let ca = std::fs::read_to_string(cluster.dir().join("ca.crt"))?;
     let tls = tonic::transport::ClientTlsConfig::new().ca_certificate(tonic::transport::Certificate::from_pem(ca));
@@ -93,17 +135,8 @@ async fn watch_resumes_at_another_master(cluster: &Cluster, all: &Client) -> Res
         tokio::spawn(async move {
             let mut written = BTreeMap::new();
             for number in 0..200_u32 {
-                // The outcome of the write during the failover may be unknown: then read it.
                 let key = format!("/watched/{number}");
-                let revision = match all.put(key.clone(), "v").await {
-                    Ok(revision) => revision,
-                    Err(Error::OutcomeUnknown(_)) => match all.get(key.clone(), Freshness::Linearizable).await?.0 {
-                        Some(entry) => entry.mod_revision,
-                        None => all.put(key.clone(), "v").await?,
-                    },
-                    Err(error) => return Err(error),
-                };
-                written.insert(revision, key);
+                written.insert(all.put(key.clone(), "v").await?, key);
             }
             Ok::<_, Error>(written)
         })

@@ -1,4 +1,4 @@
-//! The gRPC examples in Python and Go: generated from the protos and run, where the tools are installed.
+//! The gRPC client libraries and examples in Python and Go: generated from the protos and run, where the tools are installed.
 
 #![allow(missing_docs)]
 
@@ -6,6 +6,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use tests_e2e::{Cluster, go};
@@ -117,4 +118,83 @@ fn go_example_reads_and_watches() -> Result<()> {
     let printed = run(folder.path(), &store, &[&cluster.api(0).to_string(), &cluster.dir().display().to_string()])?;
     assert_eq!(printed, "read hello\nsaw world\n");
     run_while_leaders_die(&cluster, folder.path(), &objects, &[])
+}
+
+/// A copy of the client libraries and the protos, outside the checkout.
+fn copy_clients() -> Result<tempfile::TempDir> {
+    let folder = tempfile::tempdir()?;
+    run(&root().join("api"), "cp", &["-r", "client", "proto", &folder.path().display().to_string()])?;
+    Ok(folder)
+}
+
+/// A program that finds the cluster in its environment.
+fn client_of(cluster: &Cluster, program: impl AsRef<std::ffi::OsStr>) -> Command {
+    let masters: Vec<String> = (0..cluster.masters()).map(|index| cluster.api(index).to_string()).collect();
+    let mut command = Command::new(program);
+    command.env("KUBECONFIG", cluster.dir().join("kubeconfig")).env("TRIREME_MASTERS", masters.join(","));
+    command
+}
+
+/// Kills one master after the other for as long as a counter runs, which checks its own count.
+fn count_while_masters_die(cluster: &Cluster, counter: &mut Command) -> Result<()> {
+    let runtime = tokio::runtime::Runtime::new()?;
+    let mut counter = counter.arg("4").spawn()?;
+    for name in ["m1", "m2", "m3"].iter().cycle().take(12) {
+        if counter.try_wait()?.is_some() {
+            break;
+        }
+        cluster.kill(name)?;
+        runtime.block_on(cluster.leader())?;
+        cluster.start(name)?;
+    }
+    assert!(counter.wait()?.success());
+    Ok(())
+}
+
+/// Three masters that keep the history of objects, and so have agreed on their feature level.
+fn settled_cluster() -> Result<Cluster> {
+    let cluster = Cluster::up(3, 0)?;
+    let settled = async {
+        for index in 0..cluster.masters() {
+            let client = cluster.client(index).await?;
+            while !client.get("/trireme/v1/history?limit=1").await?.json()?["oldestRevision"].is_string() {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        }
+        anyhow::Ok(())
+    };
+    tokio::runtime::Runtime::new()?
+        .block_on(async { tokio::time::timeout(Duration::from_secs(60), settled).await })??;
+    Ok(cluster)
+}
+
+#[test]
+fn python_library_sees_the_promises_of_the_protos_kept() -> Result<()> {
+    let Some(python) = python() else { return Ok(()) };
+    let folder = copy_clients()?;
+    run(folder.path(), &python, &["-m", "pip", "install", "--no-deps", "--target=installed", "client/python"])?;
+    let cluster = settled_cluster()?;
+    let script = |path: &str| {
+        let mut command = client_of(&cluster, &python);
+        command.env("PYTHONPATH", folder.path().join("installed")).arg(root().join(path));
+        command
+    };
+    assert!(script("tests/e2e/clients/test_grpc.py").status()?.success());
+    count_while_masters_die(&cluster, &mut script("api/client/python/examples/counter.py"))
+}
+
+#[test]
+fn go_library_has_the_current_protos_and_counts_exactly() -> Result<()> {
+    let folder = copy_clients()?;
+    let module = folder.path().join("client/go");
+    if python().is_none() || !go::build(&module, "./examples/...", folder.path()) {
+        return Ok(());
+    }
+    run(&module, "bash", &["generate.sh"])?;
+    let committed = root().join("api/client/go/triremev1").display().to_string();
+    run(&module, "diff", &["-r", "triremev1", &committed]).context("run api/client/go/generate.sh")?;
+    let cluster = settled_cluster()?;
+    let objects = client_of(&cluster, folder.path().join("objects")).stderr(Stdio::inherit()).output()?;
+    assert_eq!(String::from_utf8(objects.stdout)?, "ADDED\nBOOKMARK\nDELETED\n");
+    count_while_masters_die(&cluster, &mut client_of(&cluster, folder.path().join("counter")))
 }

@@ -1,0 +1,128 @@
+package client
+
+import (
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v2"
+)
+
+const serviceAccount = "/var/run/secrets/kubernetes.io/serviceaccount"
+
+// Config says where a cluster is, and who the client is.
+type Config struct {
+	// Masters are host:port, of masters or of a front door.
+	Masters []string
+	// CA, Certificate and Key are PEM.
+	CA, Certificate, Key []byte
+	// Token is a bearer token. TokenFile replaces it, and is read for each call because it is rotated.
+	Token, TokenFile string
+	// Timeout bounds a call with all its retries; a minute by default. Watches have none.
+	Timeout time.Duration
+}
+
+// FromEnvironment reads the first file of KUBECONFIG, else the pod's ServiceAccount, else ~/.kube/config.
+// TRIREME_MASTERS, addresses separated by commas, replaces the server.
+func FromEnvironment() (config Config, err error) {
+	if paths := filepath.SplitList(os.Getenv("KUBECONFIG")); len(paths) > 0 {
+		config, err = FromKubeconfig(paths[0])
+	} else if host := os.Getenv("KUBERNETES_SERVICE_HOST"); host != "" {
+		config, err = FromServiceAccount(serviceAccount, net.JoinHostPort(host, cmp.Or(os.Getenv("KUBERNETES_SERVICE_PORT"), "443")))
+	} else if home, missing := os.UserHomeDir(); missing == nil {
+		config, err = FromKubeconfig(filepath.Join(home, ".kube", "config"))
+	} else {
+		err = missing
+	}
+	if masters := os.Getenv("TRIREME_MASTERS"); masters != "" {
+		config.Masters = strings.Split(masters, ",")
+	}
+	return config, err
+}
+
+// FromServiceAccount reads a directory with ca.crt and token.
+func FromServiceAccount(directory, master string) (Config, error) {
+	ca, err := os.ReadFile(filepath.Join(directory, "ca.crt"))
+	return Config{Masters: []string{master}, CA: ca, TokenFile: filepath.Join(directory, "token")}, err
+}
+
+type fields map[string]any
+
+func (f fields) text(name string) string {
+	text, _ := f[name].(string)
+	return text
+}
+
+type section struct {
+	Name                   string
+	Context, Cluster, User fields
+}
+
+func find(sections []section, name string) section {
+	for _, each := range sections {
+		if each.Name == name {
+			return each
+		}
+	}
+	return section{}
+}
+
+// FromKubeconfig reads the current context, whose user has a certificate or a token.
+func FromKubeconfig(path string) (Config, error) {
+	var file struct {
+		Current                   string `yaml:"current-context"`
+		Contexts, Clusters, Users []section
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return Config{}, err
+	}
+	if err := yaml.Unmarshal(text, &file); err != nil {
+		return Config{}, fmt.Errorf("%s: %w", path, err)
+	}
+	context := find(file.Contexts, file.Current).Context
+	cluster := find(file.Clusters, context.text("cluster")).Cluster
+	user := find(file.Users, context.text("user")).User
+	master, isSecure := strings.CutPrefix(cluster.text("server"), "https://")
+	if !isSecure || user == nil {
+		return Config{}, fmt.Errorf("%s: context %q needs a user, and a server that begins with https://", path, file.Current)
+	}
+	// To ignore one of these would connect as somebody else.
+	for _, name := range []string{"exec", "auth-provider", "as", "username"} {
+		if user[name] != nil {
+			return Config{}, fmt.Errorf("%s: %s is not supported; use a certificate or a token", path, name)
+		}
+	}
+	resolve := func(name string) string {
+		if name == "" || filepath.IsAbs(name) {
+			return name
+		}
+		return filepath.Join(filepath.Dir(path), name)
+	}
+	var failures []error
+	pem := func(from fields, name string) []byte {
+		data, err := base64.StdEncoding.DecodeString(from.text(name + "-data"))
+		if err == nil && len(data) == 0 && from.text(name) != "" {
+			data, err = os.ReadFile(resolve(from.text(name)))
+		}
+		if err != nil {
+			failures = append(failures, fmt.Errorf("%s: %s: %w", path, name, err))
+		}
+		return data
+	}
+	config := Config{
+		Masters:     []string{strings.TrimSuffix(master, "/")},
+		CA:          pem(cluster, "certificate-authority"),
+		Certificate: pem(user, "client-certificate"),
+		Key:         pem(user, "client-key"),
+		Token:       user.text("token"),
+		TokenFile:   resolve(user.text("tokenFile")),
+	}
+	return config, errors.Join(failures...)
+}

@@ -1,0 +1,128 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"iter"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+
+	pb "trireme/client/triremev1"
+)
+
+// resume opens a stream again until consume returns nil or a lasting error. consume keeps the position in the request.
+func (c *Client) resume(ctx context.Context, method string, request any, consume func(grpc.ClientStream) error) error {
+	for {
+		attempt, conn, err := c.prepare(ctx)
+		if err != nil {
+			return err
+		}
+		attempt, end := context.WithCancel(attempt)
+		var trailer metadata.MD
+		stream, err := conn.NewStream(attempt, &grpc.StreamDesc{ServerStreams: true}, "/trireme.v1."+method)
+		if err == nil {
+			err = stream.SendMsg(request)
+		}
+		if err == nil {
+			if err = consume(stream); err != nil {
+				trailer = stream.Trailer()
+			}
+		}
+		end()
+		if err == nil || ctx.Err() != nil || !errors.Is(err, io.EOF) && !isTransient(err, trailer) {
+			return err
+		}
+		c.failOver(ctx, conn)
+	}
+}
+
+func withPrefix(prefix string) *pb.KeyRange {
+	return &pb.KeyRange{Start: []byte(prefix), End: &pb.KeyRange_Prefix{Prefix: true}}
+}
+
+// List returns the entries with a prefix, and their revision.
+func (c *Client) List(ctx context.Context, prefix string) (entries []*pb.Entry, revision uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
+	defer cancel()
+	err = c.resume(ctx, "Store/List", &pb.ListRequest{Keys: withPrefix(prefix)}, func(stream grpc.ClientStream) error {
+		entries = nil
+		for {
+			var page pb.ListResponse
+			if err := stream.RecvMsg(&page); errors.Is(err, io.EOF) {
+				return nil
+			} else if err != nil {
+				return err
+			}
+			entries = append(entries, page.Entries...)
+			revision = page.Revision
+		}
+	})
+	return entries, revision, err
+}
+
+// Watch yields each change after a revision once. An error ends it: OutOfRange if the revision is compacted.
+func (c *Client) Watch(ctx context.Context, prefix string, after uint64) iter.Seq2[*pb.Event, error] {
+	return func(yield func(*pb.Event, error) bool) {
+		request := &pb.WatchRequest{Keys: withPrefix(prefix), After: proto.Uint64(after)}
+		err := c.resume(ctx, "Store/Watch", request, func(stream grpc.ClientStream) error {
+			// A revision is held back until it is whole: a new stream would repeat it from its beginning.
+			var held []*pb.Event
+			for {
+				var message pb.WatchResponse
+				if err := stream.RecvMsg(&message); err != nil {
+					return err
+				}
+				held = append(held, message.Events...)
+				*request.After = max(*request.After, message.Progress)
+				for ; len(held) > 0 && held[0].Entry.GetModRevision() <= *request.After; held = held[1:] {
+					if !yield(held[0], nil) {
+						return nil
+					}
+				}
+			}
+		})
+		if err != nil {
+			yield(nil, err)
+		}
+	}
+}
+
+// WatchObjects yields each change after the request's version once. Without a version all objects come first, and one
+// BOOKMARK ends them. An error ends the watch.
+func (c *Client) WatchObjects(ctx context.Context, request *pb.WatchObjectsRequest) iter.Seq2[*pb.ObjectEvent, error] {
+	return func(yield func(*pb.ObjectEvent, error) bool) {
+		request := proto.CloneOf(request)
+		request.ResourceVersion = cmp.Or(request.ResourceVersion, "0")
+		err := c.resume(ctx, "Objects/Watch", request, func(stream grpc.ClientStream) error {
+			// Initial objects are held back until they are all there: their versions may be too old to resume from.
+			var held []*pb.ObjectEvent
+			for {
+				event := new(pb.ObjectEvent)
+				if err := stream.RecvMsg(event); err != nil {
+					return err
+				}
+				isInitial := request.ResourceVersion == "0"
+				isBookmark := event.Type == pb.ObjectEvent_BOOKMARK
+				if isInitial || !isBookmark {
+					held = append(held, event)
+				}
+				if isInitial && !isBookmark {
+					continue
+				}
+				request.ResourceVersion = event.Object.GetResourceVersion()
+				for ; len(held) > 0; held = held[1:] {
+					if !yield(held[0], nil) {
+						return nil
+					}
+				}
+			}
+		})
+		if err != nil {
+			yield(nil, err)
+		}
+	}
+}
