@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The one script: everything that a person or CI does with this tree. `./x help` lists it.
 set -euo pipefail
+caller=$PWD
 cd "$(dirname "$0")"
 here=$PWD
 binary=target/release/trireme
@@ -394,18 +395,23 @@ chaos_tools() {
   (apt iproute2 faketime) || say "iproute2 and faketime could not be installed: some faults are skipped"
 }
 
-cmd_chaos() { ## chaos [nodes|release] [--lasting ROUNDS] [--minutes M] [--masters 3|5] [--seed S] [--workload W] [--nemesis N] [--compose]: real processes under real faults, judged
+cmd_chaos() { ## chaos [nodes|release] [--lasting ROUNDS] [--minutes M] [--masters 3|5] [--seed S] [--workload W] [--nemesis N] [--compose] [-- COMMAND]: real processes under real faults, judged by checkers or by your command
+  # A user's command runs where the user is, and its arguments are not ours.
+  local line=" $* " directory=$here
+  [[ $line != *" -- "* ]] || directory=$caller
   chaos_tools
   if [ "${1:-}" = nodes ]; then build; exec tests/machines/node_faults.py "${@:2}"; fi
-  if [ "${1:-}" = release ] || [[ " $* " == *" --compose "* ]]; then
+  if [ "${1:-}" = release ] || [[ "${line%% -- *} " == *" --compose "* ]]; then
     [ "$1" != release ] || shift
     build
     compile --release -p jepsen
-    exec target/release/chaos "$@"
+    cd "$directory"
+    exec "$here/target/release/chaos" "$@"
   fi
   # Only the dev profile has openraft's validation and debug assertions.
   compile -p trireme -p jepsen
-  TRIREME_BIN=${TRIREME_BIN:-$here/target/debug/trireme} target/debug/chaos "$@"
+  cd "$directory"
+  TRIREME_BIN=${TRIREME_BIN:-$here/target/debug/trireme} exec "$here/target/debug/chaos" "$@"
 }
 
 cmd_conformance() { ## conformance [api|workloads|nodes|network|beyond|FILE] [--dir D] [--kubeconfig F] [--jobs N] [--kill-leader SECONDS] [--results D]: Kubernetes' own tests against the cluster that is up

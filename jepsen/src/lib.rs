@@ -19,6 +19,7 @@ pub mod common;
 pub mod lasting;
 pub mod nemeses;
 pub mod planted;
+pub mod program;
 pub mod progress;
 pub mod report;
 pub mod round;

@@ -1,5 +1,6 @@
 //! The command line of the black-box test: `./x chaos`.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use jepsen::nemeses::nemesis::Nemesis;
 use jepsen::progress::{print, summary};
 use jepsen::runner::{self, RoundPlan};
 use jepsen::workloads::workload::Workload;
-use jepsen::{lasting, nemeses, planted, report, workloads};
+use jepsen::{lasting, nemeses, planted, program, report, workloads};
 
 /// A full run adds one round under lasting conditions, which takes about a minute, for each ten minutes of faults.
 const SECONDS_PER_LASTING_ROUND: u64 = 600;
@@ -70,6 +71,10 @@ struct Arguments {
     /// Keeps the cluster's folder with its logs and data.
     #[arg(long)]
     keep: bool,
+    /// Runs this command in place of the workloads, under failovers until it ends, and exits with its status. It gets KUBECONFIG,
+    /// TRIREME_MASTERS and etcdctl's variables. The cluster has three masters by default.
+    #[arg(last = true, conflicts_with_all = ["minutes", "workload", "planted", "sample", "lasting", "out"])]
+    command: Vec<OsString>,
 }
 
 fn main() -> ExitCode {
@@ -87,16 +92,12 @@ fn main() -> ExitCode {
     // The runtime is dropped at the end, interrupted or not, and with it all processes.
     let outcome = runtime.block_on(async {
         tokio::select! {
-            outcome = run(arguments, isolated) => outcome,
+            outcome = exit_code(arguments, isolated) => outcome,
             signal = interrupted() => Err(signal),
         }
     });
     match outcome {
-        Ok(0) => ExitCode::SUCCESS,
-        Ok(anomalies) => {
-            print(&format!("{anomalies} anomalies"));
-            ExitCode::FAILURE
-        }
+        Ok(code) => ExitCode::from(code),
         Err(error) => {
             print(&format!("chaos: {error:#}"));
             ExitCode::from(2)
@@ -172,6 +173,35 @@ fn servable(mut workloads: Vec<&'static Workload>, etcd: bool) -> Vec<&'static W
         possible
     });
     workloads
+}
+
+async fn exit_code(arguments: Arguments, isolated: Result<()>) -> Result<u8> {
+    if !arguments.command.is_empty() {
+        return run_command(&arguments, &isolated).await;
+    }
+    let anomalies = run(arguments, isolated).await?;
+    if anomalies > 0 {
+        print(&format!("{anomalies} anomalies"));
+    }
+    Ok(u8::from(anomalies > 0))
+}
+
+async fn run_command(arguments: &Arguments, isolated: &Result<()>) -> Result<u8> {
+    let masters = arguments.masters.unwrap_or(3);
+    ensure!(matches!(masters, 3 | 5), "--masters {masters}: 3 or 5");
+    let seed = arguments.seed.unwrap_or_else(|| rand::random::<u32>().into());
+    print(&format!("seed {seed}, {masters} masters"));
+    let site = site(masters, seed, arguments, isolated)?;
+    let disks = !arguments.compose && Disk::check_support().is_ok();
+    let failovers = program::FAILOVERS.into_iter().filter_map(nemeses::find);
+    let failovers: Vec<_> = failovers.filter(|nemesis| nemesis.requires.missing(&*site, disks).is_none()).collect();
+    let nemeses = chosen(&arguments.nemesis, &failovers, nemeses::find)?;
+    for nemesis in &nemeses {
+        if let Some(why) = nemesis.requires.missing(&*site, disks) {
+            bail!("nemesis {}: {why}", nemesis.name);
+        }
+    }
+    program::run(&arguments.command, site, masters, seed, &nemeses, arguments.keep).await
 }
 
 async fn run(arguments: Arguments, isolated: Result<()>) -> Result<usize> {

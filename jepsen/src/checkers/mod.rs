@@ -4,6 +4,7 @@ mod alive;
 mod availability;
 mod backups;
 mod bank;
+mod counters;
 mod deployments;
 mod history;
 mod leases;
@@ -27,6 +28,7 @@ pub static ALL: &[&Checker] = &[
     &linearizable::CHECKER,
     &serializable::CHECKER,
     &set::CHECKER,
+    &counters::CHECKER,
     &bank::CHECKER,
     &leases::CHECKER,
     &locks::CHECKER,

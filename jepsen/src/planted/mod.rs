@@ -50,6 +50,7 @@ static SCENARIOS: &[Scenario] = &[
     Scenario { bug: Bug::EventRepeatedAtResume, workloads: &["watch"], nemeses: &[], length: SHORT },
     Scenario { bug: Bug::RenewalForgotten, workloads: &["lease"], nemeses: &[], length: SHORT },
     Scenario { bug: Bug::MarkedObjectsPanic, workloads: &["controllers", "set"], nemeses: &["kill"], length: SHORT },
+    Scenario { bug: Bug::RequestIdForgotten, workloads: &["counter"], nemeses: &["kill"], length: LONG },
     Scenario { bug: Bug::FenceIgnored, workloads: &["append", "bank", "lock"], nemeses: &[], length: SHORT },
     Scenario { bug: Bug::HistoryMissesWrite, workloads: &["history"], nemeses: &[], length: SHORT },
     Scenario { bug: Bug::HistoryKeepsNewVersion, workloads: &["history"], nemeses: &[], length: SHORT },

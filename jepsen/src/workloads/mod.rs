@@ -4,6 +4,7 @@ mod append;
 pub mod bank;
 mod cas;
 pub mod controllers;
+mod counter;
 mod crds;
 mod history;
 mod lease;
@@ -36,6 +37,7 @@ pub static ALL: &[&Workload] = &[
     &quota::WORKLOAD,
     &crds::WORKLOAD,
     &append::WORKLOAD,
+    &counter::WORKLOAD,
     &bank::WORKLOAD,
     &lease::WORKLOAD,
     &lock::WORKLOAD,
@@ -44,7 +46,7 @@ pub static ALL: &[&Workload] = &[
 ];
 
 /// The workloads that `--sample` leaves out, with their planted bugs.
-pub const BEYOND_SAMPLE: [&str; 2] = ["history", "undo"];
+pub const BEYOND_SAMPLE: [&str; 3] = ["counter", "history", "undo"];
 
 /// Finds a workload by its name.
 pub fn find(name: &str) -> Option<&'static Workload> {

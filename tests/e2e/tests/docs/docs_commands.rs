@@ -64,6 +64,8 @@ fn check(at: &str, line: &str) {
         "./x" => {
             let Some(command) = words.first().cloned() else { return };
             assert!(script.contains(&format!("cmd_{command}()")), "{at}: there is no ./x {command}");
+            // `./x chaos` would run what follows.
+            words.truncate(words.iter().position(|word| command == "chaos" && word == "--").unwrap_or(words.len()));
             // The script takes this option for itself.
             words.retain(|word| command != "up" || word != "--dev");
             if let Some((program, before)) = program_of(&command, words.get(1).map(String::as_str)) {

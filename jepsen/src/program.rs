@@ -1,0 +1,140 @@
+//! Faults for a user's own program: `./x chaos -- COMMAND`. The program judges the run, by its exit status.
+
+use std::ffi::OsString;
+use std::net::{SocketAddr, TcpListener};
+use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail};
+use serde_json::Value;
+use tokio::process::{Child, Command};
+use tokio::sync::watch;
+
+use crate::cluster::{Cluster, Options, SERVING_LIMIT, Site, name};
+use crate::common::history::Recorder;
+use crate::nemeses::nemesis::{Nemesis, Requirement};
+use crate::progress::print;
+use crate::round::Round;
+use crate::{schedule, status_poller, supervisor};
+
+/// The faults unless others are named: failovers, which every client should survive.
+pub const FAILOVERS: [&str; 7] = ["kill", "pause", "restart", "rolling", "halves", "leader-alone", "unplug"];
+/// The length of the schedule: longer than any test.
+const SCHEDULE: Duration = Duration::from_secs(24 * 3600);
+/// Simulated nodes, as many as `trireme dev` has.
+const NODES: usize = 2;
+
+/// Runs a command while faults go on, prints their timeline, and returns the command's status as a shell would.
+///
+/// # Errors
+/// When the cluster or the command cannot be started, or a fault cannot be injected.
+pub async fn run(
+    command: &[OsString],
+    site: Arc<dyn Site>,
+    masters: usize,
+    seed: u64,
+    nemeses: &[&'static Nemesis],
+    keep: bool,
+) -> Result<u8> {
+    let (program, arguments) = command.split_first().context("the command must not be empty")?;
+    let needs = |requirement| nemeses.iter().any(|nemesis| nemesis.requires == requirement);
+    let options = Options {
+        masters,
+        nodes: NODES,
+        site,
+        disks: needs(Requirement::Disk),
+        sync_delay: Duration::ZERO,
+        etcd: true,
+        clocks: needs(Requirement::Clock),
+        environment: Vec::new(),
+        keep,
+    };
+    let cluster = Cluster::start(options).await?;
+    let admin = cluster.folder().join("admin");
+    let _front_door = open_front_door(&cluster, &admin).await?;
+    let listed = |address: &dyn Fn(usize) -> String| (0..masters).map(address).collect::<Vec<_>>().join(",");
+    let mut child = Command::new(program)
+        .args(arguments)
+        .env("KUBECONFIG", admin.join("kubeconfig"))
+        .env("TRIREME_MASTERS", listed(&|index| cluster.site().api(index).to_string()))
+        .env("ETCDCTL_ENDPOINTS", listed(&|index| format!("https://{}", cluster.site().etcd(index))))
+        .env("ETCDCTL_CACERT", admin.join("ca.crt"))
+        .env("ETCDCTL_CERT", admin.join("admin.crt"))
+        .env("ETCDCTL_KEY", admin.join("admin.key"))
+        .kill_on_drop(true)
+        .spawn()
+        .with_context(|| format!("starting {}", program.display()))?;
+
+    let (end, stop) = watch::channel(false);
+    let round = Round {
+        cluster,
+        recorder: Recorder::new(Instant::now()),
+        samples: Default::default(),
+        faults: Default::default(),
+        timeline: Default::default(),
+        exits: Default::default(),
+        stalls: Arc::default(),
+        first_revision: 0,
+        seed,
+        stop,
+    };
+    let layers = schedule::draw(seed, SCHEDULE, masters, nemeses).into_iter().map(|steps| schedule::run(&round, steps));
+    let outcome = tokio::select! {
+        status = child.wait() => status.context("waiting for the command"),
+        Err(error) = futures::future::try_join_all(layers) => Err(error),
+        Err(error) = supervisor::run(&round) => Err(error),
+        _ = status_poller::run(&round) => Err(anyhow!("the status poller ended")),
+    };
+    end.send_replace(true);
+    print_timeline(&round);
+    if keep {
+        print(&format!("logs and data: {}", round.cluster.folder().display()));
+    }
+    let status = outcome?;
+    print(&format!("seed {seed}: the command ended after {:.1} s, {status}", round.recorder.now().as_secs_f64()));
+    Ok(u8::try_from(status.code().or(status.signal().map(|signal| 128 + signal)).unwrap_or(1))?)
+}
+
+/// Waits until the kubeconfig's server answers. Compose has a front door; elsewhere this starts one.
+async fn open_front_door(cluster: &Cluster, admin: &Path) -> Result<Option<Child>> {
+    let path = admin.join("kubeconfig");
+    let mut kubeconfig: Value = serde_json::from_slice(&std::fs::read(&path)?)?;
+    let server = &mut kubeconfig["clusters"][0]["cluster"]["server"];
+    let mut address: SocketAddr = server.as_str().unwrap_or_default().trim_start_matches("https://").parse()?;
+    let mut process = None;
+    if cluster.site().containers().is_none() {
+        address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+        *server = format!("https://{address}").into();
+        std::fs::write(&path, kubeconfig.to_string())?;
+        let mut command = Command::from(crate::cluster::binary::command());
+        command.args(["front-door", &format!("--listen={address}"), "--ca"]).arg(admin.join("ca.crt"));
+        command.args((0..cluster.masters()).map(|index| format!("--backend={}", cluster.site().api(index))));
+        command.stdin(Stdio::null()).stderr(std::fs::File::create(cluster.folder().join("front.log"))?);
+        process = Some(command.kill_on_drop(true).spawn()?);
+    }
+    let begun = Instant::now();
+    let mut tick = tokio::time::interval(Duration::from_millis(50));
+    while begun.elapsed() < SERVING_LIMIT {
+        tick.tick().await;
+        let probe = async { tests_e2e::Client::connect(address, cluster.credentials()).await?.get("/readyz").await };
+        if probe.await.is_ok_and(|reply| reply.status.is_success()) {
+            return Ok(process);
+        }
+    }
+    bail!("the front door does not serve after {SERVING_LIMIT:?}")
+}
+
+fn print_timeline(round: &Round) {
+    let faults = round.faults.all();
+    print(&format!("{} faults, in seconds since the command started:", faults.len()));
+    for fault in faults {
+        let ended = fault.ended.unwrap_or_else(|| round.recorder.now());
+        print(&format!("{:>7.1} to {:>6.1}  {}", fault.begun.as_secs_f64(), ended.as_secs_f64(), fault.impact.text));
+    }
+    for (at, index, how) in round.exits.lock().iter() {
+        print(&format!("{:>7.1}  {} exited by itself: {how}", at.as_secs_f64(), name(*index)));
+    }
+}
