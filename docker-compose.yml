@@ -1,9 +1,10 @@
 # Three masters, two workers with simulated nodes, and a front door at https://127.0.0.1:6440:
 #
-#   ./x image                                     builds the image, from this tree, without a registry
-#   docker compose up -d                          (or docker-compose up -d)
+#   docker compose up -d                          builds the image if it is missing; `./x image` does so without a registry
 #   docker compose run --rm -T kubeconfig > compose.kubeconfig
 #   kubectl --kubeconfig compose.kubeconfig get nodes
+#
+# Master N is at 127.0.0.1:884N, and its etcd API at 887N. These ports begin with TRIREME_NET, so that two clusters do not collide.
 #
 # With `--profile five` there are five masters; on a cluster of three that runs, the other two join it:
 #
@@ -33,10 +34,17 @@ x-service: &service
   environment: &log
     TRIREME_LOG: ${TRIREME_LOG:-info,openraft=error}
 
+# From the environment, for backups to S3.
+x-s3: &s3
+  AWS_ACCESS_KEY_ID:
+  AWS_SECRET_ACCESS_KEY:
+  AWS_ENDPOINT_URL:
+  AWS_REGION:
+
 x-master: &master
   <<: *service
   environment:
-    <<: *log
+    <<: [*log, *s3]
     TRIREME_CLUSTER_ID: ${TRIREME_CLUSTER_ID:-compose}
     TRIREME_DATA_DIR: &data /data/store
     TRIREME_TLS_DIR: &tls /tls
@@ -44,9 +52,10 @@ x-master: &master
     TRIREME_MEMBER_LIST_DIR: &members /backups
     TRIREME_API_LISTEN: &api 0.0.0.0:6443
     TRIREME_PEER_LISTEN: &peer 0.0.0.0:2380
+    TRIREME_ETCD_LISTEN: &etcd https://0.0.0.0:2379
     TRIREME_BACKUP_TO: &backups ${TRIREME_BACKUP_TO:-/backups}
     TRIREME_BACKUP_EVERY: &often ${TRIREME_BACKUP_EVERY:-6h}
-    TRIREME_MEMBERS: "1=m1,10.231.${TRIREME_NET:-88}.11:2380,10.231.${TRIREME_NET:-88}.11:6443;2=m2,10.231.${TRIREME_NET:-88}.12:2380,10.231.${TRIREME_NET:-88}.12:6443;3=m3,10.231.${TRIREME_NET:-88}.13:2380,10.231.${TRIREME_NET:-88}.13:6443"
+    TRIREME_MEMBERS: "1=m1,10.231.${TRIREME_NET:-88}.11:2380,10.231.${TRIREME_NET:-88}.11:6443,https://127.0.0.1:${TRIREME_NET:-88}71;2=m2,10.231.${TRIREME_NET:-88}.12:2380,10.231.${TRIREME_NET:-88}.12:6443,https://127.0.0.1:${TRIREME_NET:-88}72;3=m3,10.231.${TRIREME_NET:-88}.13:2380,10.231.${TRIREME_NET:-88}.13:6443,https://127.0.0.1:${TRIREME_NET:-88}73"
   # Leadership moves before a master goes; requests in flight are finished.
   stop_grace_period: 15s
   healthcheck: &health
@@ -63,12 +72,13 @@ x-joiner: &joiner
   <<: *master
   profiles: [five]
   environment:
-    <<: *log
+    <<: [*log, *s3]
     TRIREME_DATA_DIR: *data
     TRIREME_TLS_DIR: *tls
     TRIREME_MEMBER_LIST_DIR: *members
     TRIREME_API_LISTEN: *api
     TRIREME_PEER_LISTEN: *peer
+    TRIREME_ETCD_LISTEN: *etcd
     TRIREME_BACKUP_TO: *backups
     TRIREME_BACKUP_EVERY: *often
     # From the environment: one that was removed comes back only with a token of `cluster add`.
@@ -134,6 +144,7 @@ x-issue: &issue
 services:
   certs:
     <<: *issue
+    build: {context: ., dockerfile: deploy/docker/source.Dockerfile, target: trireme}
     restart: "no"
     entrypoint: ["/trireme", "certs", "issue"]
 
@@ -148,30 +159,35 @@ services:
     <<: *master
     command: ["server", "--name=m1"]
     networks: {trireme: {ipv4_address: "10.231.${TRIREME_NET:-88}.11"}}
+    ports: ["127.0.0.1:${TRIREME_NET:-88}41:6443", "127.0.0.1:${TRIREME_NET:-88}71:2379"]
     volumes: ["m1-tls:/tls:ro", "m1-data:/data", "backups:/backups"]
 
   m2:
     <<: *master
     command: ["server", "--name=m2"]
     networks: {trireme: {ipv4_address: "10.231.${TRIREME_NET:-88}.12"}}
+    ports: ["127.0.0.1:${TRIREME_NET:-88}42:6443", "127.0.0.1:${TRIREME_NET:-88}72:2379"]
     volumes: ["m2-tls:/tls:ro", "m2-data:/data", "backups:/backups"]
 
   m3:
     <<: *master
     command: ["server", "--name=m3"]
     networks: {trireme: {ipv4_address: "10.231.${TRIREME_NET:-88}.13"}}
+    ports: ["127.0.0.1:${TRIREME_NET:-88}43:6443", "127.0.0.1:${TRIREME_NET:-88}73:2379"]
     volumes: ["m3-tls:/tls:ro", "m3-data:/data", "backups:/backups"]
 
   m4:
     <<: *joiner
     command: ["server", "--name=m4", "--join=10.231.${TRIREME_NET:-88}.11:6443", "--join=10.231.${TRIREME_NET:-88}.12:6443", "--join=10.231.${TRIREME_NET:-88}.13:6443", "--advertise-api=10.231.${TRIREME_NET:-88}.14:6443", "--advertise-peer=10.231.${TRIREME_NET:-88}.14:2380"]
     networks: {trireme: {ipv4_address: "10.231.${TRIREME_NET:-88}.14"}}
+    ports: ["127.0.0.1:${TRIREME_NET:-88}44:6443", "127.0.0.1:${TRIREME_NET:-88}74:2379"]
     volumes: ["m4-tls:/tls:ro", "m4-data:/data", "backups:/backups"]
 
   m5:
     <<: *joiner
     command: ["server", "--name=m5", "--join=10.231.${TRIREME_NET:-88}.11:6443", "--join=10.231.${TRIREME_NET:-88}.12:6443", "--join=10.231.${TRIREME_NET:-88}.13:6443", "--advertise-api=10.231.${TRIREME_NET:-88}.15:6443", "--advertise-peer=10.231.${TRIREME_NET:-88}.15:2380"]
     networks: {trireme: {ipv4_address: "10.231.${TRIREME_NET:-88}.15"}}
+    ports: ["127.0.0.1:${TRIREME_NET:-88}45:6443", "127.0.0.1:${TRIREME_NET:-88}75:2379"]
     volumes: ["m5-tls:/tls:ro", "m5-data:/data", "backups:/backups"]
 
   front:
@@ -219,12 +235,15 @@ services:
 
   w3:
     <<: *node
+    build: {context: ., dockerfile: deploy/docker/source.Dockerfile, target: node}
     hostname: worker-3
+    ports: ["127.0.0.1:${TRIREME_NET:-88}83:30080"]
     volumes: ["w3-tls:/tls:ro", "w3-data:/var/lib/kubelet"]
 
   w4:
     <<: *node
     hostname: worker-4
+    ports: ["127.0.0.1:${TRIREME_NET:-88}84:30080"]
     volumes: ["w4-tls:/tls:ro", "w4-data:/var/lib/kubelet"]
 
   # Prints the administrator's kubeconfig, once a master serves: run it, it is not part of the cluster.
@@ -256,7 +275,7 @@ services:
     entrypoint: ["/trireme", "snapshot"]
     command: ["--help"]
     environment:
-      <<: *log
+      <<: [*log, *s3]
       TRIREME_MASTERS: "10.231.${TRIREME_NET:-88}.11:6443,10.231.${TRIREME_NET:-88}.12:6443,10.231.${TRIREME_NET:-88}.13:6443"
       TRIREME_DIR: /admin
     networks: [trireme]

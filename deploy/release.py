@@ -103,7 +103,8 @@ def make_images(binary: Path, runtime: Path | None, architecture: str, work: Pat
     for name, suffix, user, entrypoint in images:
         pack(work / name / "image", saved / f"{name}.tar", owner=user)
         layers.append(f"{name}.tar")
-        config = {"User": f"{user}:{user}", "Entrypoint": [entrypoint], "Env": ["PATH=/usr/sbin:/usr/bin:/sbin:/bin"]}
+        variables = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin", "TRIREME_DEV_BIND=0.0.0.0"]
+        config = {"User": f"{user}:{user}", "Entrypoint": [entrypoint], "Env": variables}
         rootfs = {"type": "layers", "diff_ids": [f"sha256:{digest(saved / layer)}" for layer in layers]}
         (saved / f"{name}.json").write_text(json.dumps({"architecture": architecture, "os": "linux", "config": config, "rootfs": rootfs}))
         manifest.append({"Config": f"{name}.json", "RepoTags": [f"trireme:{VERSION}{suffix}"], "Layers": list(layers)})

@@ -2,4 +2,5 @@
 FROM scratch
 COPY --chown=65532:65532 image/ /
 USER 65532:65532
+ENV TRIREME_DEV_BIND=0.0.0.0
 ENTRYPOINT ["/trireme"]

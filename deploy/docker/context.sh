@@ -4,7 +4,7 @@
 set -euo pipefail
 binary=$1 context=$2
 rm -rf "$context"
-mkdir -p "$context/image"/{tls,data,admin,backups,volumes/{authority,admin,m1,m2,m3,m4,m5,w1,w2,w3,w4,front}}
+mkdir -p "$context/image"/{.trireme-dev,tls,data,admin,backups,volumes/{authority,admin,m1,m2,m3,m4,m5,w1,w2,w3,w4,front}}
 # A release's binary is stripped already (STRIP is empty), static, and perhaps for another processor.
 if [ -n "${STRIP-yes}" ]; then strip -o "$context/image/trireme" "$binary"; else cp "$binary" "$context/image/trireme"; fi
 { ldd "$binary" 2>/dev/null | grep -oE '/[^ ]+\.so[^ ]*' || true; } | sort -u | while read -r library; do

@@ -1,6 +1,6 @@
 //! `trireme dev`: a whole cluster in one process, with nothing to configure.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,6 +25,9 @@ pub struct Args {
     /// Simulated nodes.
     #[arg(long, default_value_t = 2)]
     nodes: usize,
+    /// Address that the API listens on: 127.0.0.1, or 0.0.0.0 in a container with a published port.
+    #[arg(long, default_value = "127.0.0.1", env = "TRIREME_DEV_BIND", value_name = "IP")]
+    bind: IpAddr,
     /// Port of the API.
     #[arg(long, default_value_t = 6443)]
     port: u16,
@@ -40,7 +43,11 @@ pub async fn run(args: Args) -> Result<()> {
     let dir = args.dir;
     let api_address = SocketAddr::from((Ipv4Addr::LOCALHOST, args.port));
     let peer_address = SocketAddr::from((Ipv4Addr::LOCALHOST, args.peer_port));
-    let api_listener = https_server::bind(api_address).await?;
+    anyhow::ensure!(
+        args.bind == api_address.ip() || args.bind == Ipv4Addr::UNSPECIFIED,
+        "--bind must be 127.0.0.1 or 0.0.0.0"
+    );
+    let api_listener = https_server::bind(SocketAddr::new(args.bind, args.port)).await?;
 
     let authority = CertificateAuthority::open_or_generate(&dir.join("ca.crt"), &dir.join("pki/ca.key"))?;
     let admin = authority.read_or_issue(&dir.join("admin"), &Subject::client("admin", "system:masters"))?;

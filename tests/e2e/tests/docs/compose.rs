@@ -85,7 +85,7 @@ fn program(folder: &Path, name: &str, line: &str) {
 
 #[test]
 fn demo_and_docs_commands_work_with_compose() {
-    if tests_skip::lacks(&["kubectl"]) {
+    if tests_skip::lacks(&["kubectl", "etcdctl"]) {
         return;
     }
     // An engine that the test starts keeps its bridges, rules and sockets out of this machine's.
