@@ -6,6 +6,7 @@ use api_types::{ListOf, View, typed};
 
 pub(crate) const ANONYMOUS: &str = "system:anonymous";
 pub(crate) const AUTHENTICATED: &str = "system:authenticated";
+pub(crate) const MASTERS: &str = "system:masters";
 pub(crate) const UNAUTHENTICATED: &str = "system:unauthenticated";
 
 /// The texts of a list that nothing has checked. A `null` in it must not become the empty name.
@@ -26,6 +27,8 @@ pub struct Identity {
     pub extra: Vec<(String, String)>,
     /// Whether `system:authenticated` is not implied, as for the subject of a review.
     pub has_all_groups: bool,
+    /// Whether it is a controller or the scheduler of this process. No authenticator sets this.
+    pub is_built_in: bool,
 }
 
 impl Identity {
@@ -34,9 +37,19 @@ impl Identity {
         Self { user: user.into(), groups, ..Self::default() }
     }
 
-    /// A component inside the leader's process.
-    pub fn component(name: &str) -> Self {
-        Self::new(format!("system:serviceaccount:kube-system:{name}"), vec!["system:masters".to_owned()])
+    /// A built-in controller, as a ServiceAccount of `kube-system`.
+    pub fn component(account: &str) -> Self {
+        Self { is_built_in: true, ..Self::of_account("kube-system", account, "") }
+    }
+
+    /// A built-in component that has no ServiceAccount in Kubernetes, such as `system:kube-scheduler`.
+    pub fn built_in(user: &str) -> Self {
+        Self { is_built_in: true, ..Self::new(user, Vec::new()) }
+    }
+
+    /// The API server itself.
+    pub fn api_server() -> Self {
+        Self::new("system:apiserver", vec![MASTERS.to_owned()])
     }
 
     /// A client without credentials.
@@ -70,9 +83,9 @@ impl Identity {
         self.groups.iter().any(|g| g == group)
     }
 
-    /// Whether it may do everything, whatever is stored.
+    /// Whether it may do everything, whatever is stored. No change of roles can stop a built-in component.
     pub fn is_administrator(&self) -> bool {
-        self.is_in("system:masters")
+        self.is_built_in || self.is_in(MASTERS)
     }
 
     /// Its groups, with `system:authenticated` where that is implied.

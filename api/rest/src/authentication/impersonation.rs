@@ -103,7 +103,7 @@ impl ImpersonationRequest {
         } else if !is_said {
             groups.push(AUTHENTICATED.to_owned());
         }
-        Identity { user: self.user, groups, uid: self.uid, extra: self.extra, has_all_groups: true }
+        Identity { is_built_in: false, user: self.user, groups, uid: self.uid, extra: self.extra, has_all_groups: true }
             .without_member_groups()
     }
 }

@@ -8,6 +8,7 @@ use super::node::authorizer as node;
 use super::rbac::authorizer::Rbac;
 use super::read_barrier::{Freshness, ReadBarrier};
 use super::webhook;
+use crate::identity::MASTERS;
 use crate::request::Context;
 use crate::{Api, Identity, Status};
 
@@ -42,9 +43,10 @@ fn decide_locally(api: &Api, authorizer: &Authorizer, identity: &Identity, attri
     }
 }
 
-/// Decides by this member's state, without asking a webhook.
+/// Decides by this member's state, without asking a webhook. A built-in controller has only the rights of its roles here:
+/// an admission policy that exempts the holders of a permission must not exempt the pods of every workload.
 pub(crate) fn decide(api: &Api, identity: &Identity, attributes: Attributes<'_>) -> Decision {
-    if identity.is_administrator() {
+    if identity.is_in(MASTERS) {
         return Decision::allow("");
     }
     api.config.access.authorizers.current().iter().fold(Decision::default(), |so_far, authorizer| {

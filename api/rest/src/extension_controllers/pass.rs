@@ -39,7 +39,7 @@ impl Pass<'_> {
     /// Carries out a request for an object.
     pub(super) async fn call(&self, kind: &Kind, object: &ObjectMeta, verb: Verb) -> Result<(), Status> {
         let caller = Caller {
-            identity: Identity::new("system:apiserver", vec!["system:masters".to_owned()]),
+            identity: Identity::api_server(),
             manager: "kube-apiserver".to_owned(),
             epoch: self.epoch,
             deadline: Instant::now() + self.api.config.request_timeout,

@@ -102,7 +102,7 @@ fn provision_namespace<'a>(api: &'a Api, context: &'a Context) -> BoxFuture<'a, 
         if api.store.snapshot().get(NAMESPACE.key("", &context.namespace).as_bytes()).is_some() {
             return Ok(());
         }
-        let (identity, manager) = (Identity::component("namespace-auto-provision"), "kube-apiserver".to_owned());
+        let (identity, manager) = (Identity::api_server(), "kube-apiserver".to_owned());
         let own = Context { kind: &NAMESPACE, namespace: String::new(), identity, manager, ..context.clone() };
         let namespace =
             api_json::json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": context.namespace}});

@@ -126,7 +126,7 @@ async fn by_budget(
             outcome => outcome,
         };
     }
-    let own = Context { kind: &POD_DISRUPTION_BUDGET, identity: Identity::component("eviction"), ..context.clone() };
+    let own = Context { kind: &POD_DISRUPTION_BUDGET, identity: Identity::api_server(), ..context.clone() };
     // A pod that is newer than its entry counts as a successor of the same name, and this master's clock may be behind.
     let since_us = api.now_us().max(pod.metadata().creation_timestamp().us().unwrap_or(i64::MIN));
     let make = |budget: &Value| take(PodDisruptionBudget::of(budget), name, since_us).map(View::into_json);

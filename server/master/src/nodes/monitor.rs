@@ -148,7 +148,7 @@ impl Monitor {
     async fn mark_unknown(&self, node: &Node, revision: Revision, epoch: Epoch) -> Result<(), Status> {
         let (name, component) = (node.metadata().name(), "node-lifecycle-controller");
         let caller = Caller {
-            identity: Identity::component(component),
+            identity: Identity::component("node-controller"),
             manager: "kube-controller-manager".to_owned(),
             epoch: Some(epoch),
             deadline: Instant::now() + WRITE_LIMIT,
