@@ -5,11 +5,12 @@ use std::sync::Arc;
 use api_json::{Value, json};
 use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, begin_deletion};
 use api_kinds::core::namespace::NAMESPACE;
+use api_kinds::pod::POD;
 use api_kinds::time::rfc3339;
 use api_kinds::{Cause, Kind, Reason};
 use axum::response::Response;
 use http::StatusCode;
-use raft_state::{Action, Entry, Expect, Revision};
+use raft_state::{Action, Entry, Expect, Refusal, Revision};
 
 use super::decode;
 use crate::admission::{self, Request};
@@ -184,7 +185,7 @@ async fn remove_or_mark(
     api: &Api,
     context: &Context,
     name: &str,
-    mut old: Value,
+    old: Value,
     revision: Revision,
     options: &DeleteOptions,
 ) -> Result<(Deleted, AnswerBasis), WriteError> {
@@ -192,28 +193,15 @@ async fn remove_or_mark(
     let mut marked = old.clone();
     let grace = grace_s(context, &old, options);
     set_propagation(kind, &mut marked, options);
-    let is_definition = kind.is(&CUSTOM_RESOURCE_DEFINITION);
-    if is_definition && old["metadata"]["deletionTimestamp"].is_null() {
-        begin_deletion(&mut marked, api.now_us());
-    }
-    let finalizers = !has_no_finalizers(kind, &marked);
-    let lives_on = finalizers || grace > 0;
-    if lives_on {
-        let already = old["metadata"]["deletionTimestamp"].is_string();
-        let shorter = old["metadata"]["deletionGracePeriodSeconds"].as_i64().is_none_or(|current| grace < current);
-        if !already || shorter {
-            let end_us = api.now_us() + grace.clamp(0, GRACE_MAX_S) * 1_000_000;
-            let metadata = metadata(&mut marked);
-            metadata.insert("deletionTimestamp".to_owned(), rfc3339(end_us).into());
-            metadata.insert("deletionGracePeriodSeconds".to_owned(), grace.into());
-            if kind.builtin_name() == "Namespace" {
-                marked["status"]["phase"] = "Terminating".into();
-            } else if let Some(generation) =
-                old["metadata"]["generation"].as_i64().filter(|_| !already && !is_definition)
-            {
-                marked["metadata"]["generation"] = (generation + 1).into();
-            }
+    let was_terminating = old["metadata"]["deletionTimestamp"].is_string();
+    if was_terminating {
+        if old["metadata"]["deletionGracePeriodSeconds"].as_i64().is_some_and(|current| grace < current) {
+            set_grace_period(&mut marked, grace, api.now_us());
         }
+    } else {
+        mark_terminating(kind, &mut marked, grace, api.now_us());
+    }
+    if grace > 0 || !has_no_finalizers(kind, &marked) {
         if marked == old {
             return Ok((Deleted::Marked(old.to_string().into()), AnswerBasis::Snapshot));
         }
@@ -224,13 +212,64 @@ async fn remove_or_mark(
         let revision = put(api, context, name, Expect::At(revision), &encoded).await?;
         return Ok((Deleted::Marked(encoded.at(revision)), AnswerBasis::Committed));
     }
+    let is_marked_first = !was_terminating && kind.is(&POD);
     if context.dry_run {
-        return Ok((Deleted::Gone(old), AnswerBasis::Snapshot));
+        return Ok((Deleted::Gone(if is_marked_first { marked } else { old }), AnswerBasis::Snapshot));
     }
-    let revision = propose(api, context, context.key(name), Expect::At(revision), Action::Delete).await?;
-    old["metadata"]["resourceVersion"] = revision.to_string().into();
-    service_allocator::release_unused(api, context, Some(&old), None).await;
-    Ok((Deleted::Gone(old), AnswerBasis::Committed))
+    let remove = |revision| propose(api, context, context.key(name), Expect::At(revision), Action::Delete);
+    let (mut gone, revision) = if is_marked_first
+        && let Some(marked_at) = Box::pin(write_mark(api, context, name, &marked, revision)).await?
+    {
+        match remove(marked_at).await {
+            // Any other write to the marked pod has removed it.
+            Err(WriteError::Refused(Refusal::NotFound | Refusal::Conflict { .. })) => (marked, marked_at),
+            removed => (marked, removed?),
+        }
+    } else {
+        (old, remove(revision).await?)
+    };
+    gone["metadata"]["resourceVersion"] = revision.to_string().into();
+    service_allocator::release_unused(api, context, Some(&gone), None).await;
+    Ok((Deleted::Gone(gone), AnswerBasis::Committed))
+}
+
+/// Stores a pod as terminating just before its removal, because other controllers wait for that state. Returns `None` if the
+/// store has no room for the write: a full store must still accept the deletion.
+async fn write_mark(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    marked: &Value,
+    revision: Revision,
+) -> Result<Option<Revision>, WriteError> {
+    let Ok(encoded) = custom::encode(api, context, marked, None).await else { return Ok(None) };
+    match put(api, context, name, Expect::At(revision), &encoded).await {
+        Ok(revision) => Ok(Some(revision)),
+        Err(error @ WriteError::Refused(Refusal::NotFound | Refusal::Conflict { .. })) => Err(error),
+        Err(WriteError::Final(status)) if status.write.is_some() => Err(WriteError::Final(status)),
+        // Nothing was written. The removal fails too, unless the cause was a lack of room.
+        Err(_) => Ok(None),
+    }
+}
+
+/// Begins the deletion of an object. Namespaces and definitions get no grace period and keep their generation.
+fn mark_terminating(kind: &Kind, object: &mut Value, grace_s: i64, now_us: i64) {
+    if kind.is(&NAMESPACE) {
+        object["status"]["phase"] = "Terminating".into();
+    } else if kind.is(&CUSTOM_RESOURCE_DEFINITION) {
+        begin_deletion(object, now_us);
+    } else {
+        if let Some(generation) = object["metadata"]["generation"].as_i64() {
+            object["metadata"]["generation"] = generation.saturating_add(1).into();
+        }
+        return set_grace_period(object, grace_s, now_us);
+    }
+    object["metadata"]["deletionTimestamp"] = rfc3339(now_us).into();
+}
+
+fn set_grace_period(object: &mut Value, grace_s: i64, now_us: i64) {
+    object["metadata"]["deletionTimestamp"] = rfc3339(now_us + grace_s.clamp(0, GRACE_MAX_S) * 1_000_000).into();
+    object["metadata"]["deletionGracePeriodSeconds"] = grace_s.into();
 }
 
 /// Refuses an object that does not meet the preconditions of the options.

@@ -65,3 +65,31 @@ async fn job_deletion_orphans_pods_unless_it_has_a_policy() {
         assert_eq!(answer.ok()["metadata"]["finalizers"], finalizers, "{name}");
     }
 }
+
+#[tokio::test]
+async fn a_pod_that_goes_at_once_is_seen_terminating() {
+    const PODS: &str = "/api/v1/namespaces/default/pods";
+    let server = Server::new().await;
+    let mut watch = server.watch(&format!("{PODS}?watch=1")).await;
+    for (node, options) in [("", json!({})), ("n1", json!({"gracePeriodSeconds": 0}))] {
+        let spec = json!({"nodeName": node, "containers": [{"name": "c", "image": "i"}]});
+        server.post(PODS, &json!({"metadata": {"name": "p"}, "spec": spec})).await.ok();
+        assert_eq!(watch.names(1).await, ["ADDED p"]);
+        let response = server.delete(&format!("{PODS}/p"), &options).await.ok();
+        let events = [watch.next().await.unwrap(), watch.next().await.unwrap()];
+        assert_eq!([&events[0]["type"], &events[1]["type"]], ["MODIFIED", "DELETED"]);
+        for metadata in [&events[0]["object"], &events[1]["object"], &response].map(|pod| &pod["metadata"]) {
+            assert!(metadata["deletionTimestamp"].is_string());
+            assert_eq!(json!([metadata["deletionGracePeriodSeconds"], metadata["generation"]]), json!([0, 2]));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_deleted_namespace_has_no_grace_period() {
+    let server = Server::new().await;
+    server.post("/api/v1/namespaces", &json!({"metadata": {"name": "n"}})).await.ok();
+    let deleted = server.delete("/api/v1/namespaces/n", &json!({})).await.ok();
+    assert!(deleted["metadata"]["deletionTimestamp"].is_string());
+    assert_eq!(deleted["metadata"]["deletionGracePeriodSeconds"], Value::Null);
+}
