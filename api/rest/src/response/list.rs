@@ -15,9 +15,9 @@ use serde::Deserialize;
 
 use super::compression::LongBody;
 use super::negotiation::{Encoding, ResponseFormat};
-use super::stall;
 use super::table::{Form, TablePrinter, partial};
 use super::writer::typed;
+use super::{stall, yaml};
 use crate::request::{Context, allowance};
 use crate::storage::{cached_forms, codec};
 
@@ -49,10 +49,13 @@ pub(crate) async fn respond(
     now_us: i64,
 ) -> Response {
     let (empty, encode) = (empty_list(context, format.form, metadata), item_encoder(context, format, now_us));
-    let (head, encoding) = match format.encoding {
-        Encoding::Protobuf => (protobuf_head(&empty, &entries, &encode).await, Encoding::Protobuf),
-        Encoding::Cbor => (cbor::list_head(&empty, entries.len()), Encoding::Cbor),
-        _ => (empty.to_string().trim_end_matches("]}").into(), Encoding::Json),
+    let encoding = format.encoding;
+    let head = match encoding {
+        Encoding::Protobuf => protobuf_head(&empty, &entries, &encode).await,
+        Encoding::Cbor => cbor::list_head(&empty, entries.len()),
+        Encoding::Yaml if entries.is_empty() => yaml::encode(&empty).into(),
+        Encoding::Yaml => yaml::list_head(empty).into(),
+        Encoding::Json => empty.to_string().trim_end_matches("]}").into(),
     };
     let kind = context.kind;
     let type_fields = (format.form == Form::Plain && !kind.is_custom())
@@ -96,13 +99,16 @@ fn item_encoder(context: &Context, format: ResponseFormat, now_us: i64) -> Encod
         let mut out = Vec::new();
         match format.encoding {
             Encoding::Cbor => cbor::write(&value, &mut out),
+            Encoding::Yaml => return yaml::encode_item(&value).into(),
             _ => value.write_to(&mut out),
         }
         out.into()
     };
     Box::new(move |entry| match (format.form, format.encoding) {
         (Form::Plain, Encoding::Protobuf) => cached_forms::message(kind, entry),
-        (Form::Plain, Encoding::Cbor) => serialize(item(kind, codec::decode(kind, entry).unwrap_or_default())),
+        (Form::Plain, Encoding::Cbor | Encoding::Yaml) => {
+            serialize(item(kind, codec::decode(kind, entry).unwrap_or_default()))
+        }
         (Form::Plain, _) => cached_forms::json(kind, entry),
         (Form::Table(options), _) => {
             serialize(printer.row(options, codec::decode(kind, entry).unwrap_or_default(), now_us))

@@ -9,5 +9,6 @@ pub(crate) mod stall;
 pub(crate) mod table;
 pub(crate) mod warning;
 mod writer;
+mod yaml;
 
 pub(crate) use writer::{json, typed};

@@ -10,6 +10,7 @@ use http_body::Body as _;
 use http_body_util::BodyExt;
 
 use super::table::{Form, IncludeObject, TableOptions};
+use super::yaml;
 use crate::Status;
 use crate::request::Query;
 
@@ -18,7 +19,7 @@ use crate::request::Query;
 pub(crate) enum Encoding {
     /// `application/json`
     Json,
-    /// `application/yaml`: the same bytes as JSON, which is YAML.
+    /// `application/yaml`
     Yaml,
     /// `application/vnd.kubernetes.protobuf`
     Protobuf,
@@ -169,18 +170,14 @@ pub(crate) async fn encode(encoding: Encoding, response: Response) -> Response {
     let Ok(body) = body.collect().await.map(http_body_util::Collected::to_bytes) else {
         return Status::internal("an answer that was whole has an end").into_response();
     };
-    let bytes = match encoding {
-        Encoding::Protobuf => {
-            let object: Option<Value> = api_json::from_slice(&body).ok();
-            object.and_then(|object| api_schema::protobuf::encode(&object)).map(bytes::Bytes::from)
-        }
-        // Documents without a kind, such as `/version`, are read as JSON by every client.
-        Encoding::Cbor => {
-            let object = api_json::from_slice::<Value>(&body).ok().filter(|object| object["kind"].is_string());
-            object.map(|object| cbor::encode(&object).into())
-        }
-        _ => Some(body.clone()),
-    };
+    // Documents without a kind, such as `/version`, are read as JSON by every client.
+    let object = api_json::from_slice::<Value>(&body).ok().filter(|object| object["kind"].is_string());
+    let bytes: Option<bytes::Bytes> = object.and_then(|object| match encoding {
+        Encoding::Protobuf => api_schema::protobuf::encode(&object).map(Into::into),
+        Encoding::Cbor => Some(cbor::encode(&object).into()),
+        Encoding::Yaml => Some(yaml::encode(&object).into()),
+        Encoding::Json => None,
+    });
     if bytes.is_some() {
         head.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(encoding.media_type()));
         head.headers.remove(header::CONTENT_LENGTH);

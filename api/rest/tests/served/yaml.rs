@@ -1,5 +1,4 @@
-//! Request bodies in YAML: the first document counts, in any encoding. How YAML is read, `api/schema/tests/yaml.rs`
-//! checks.
+//! Requests and responses in YAML. `api/schema/tests/yaml.rs` checks how YAML is read.
 
 use api_json::json;
 use http::Method;
@@ -84,4 +83,32 @@ async fn a_refusal_names_the_line_and_nothing_of_the_body() {
     let answer = server.send(Method::POST, MAPS, &yaml, twice).await;
     assert_eq!(answer.headers["warning"], "299 - \"line 4: key \\\"a\\\" already set in map\"");
     assert_eq!(answer.ok()["data"], json!({"a": "c"}));
+}
+
+#[tokio::test]
+async fn responses_in_yaml_say_the_same_as_in_json() {
+    const REVISIONS: &str = "/apis/apps/v1/namespaces/default/controllerrevisions";
+    let server = Server::new().await;
+    let texts =
+        ["", "No", "0644", "1e3", "~", "<<", "a: b", "a #b", "a:", "- a", "a\nb\n", "\u{85}\u{7f}\u{2028}", "é"];
+    let mut data = json!({"texts": texts, "nested": [[1, [true]], {}, [], null, 0.5, {"a": [{"b": 1, "c": 2}]}]});
+    for key in texts.into_iter().chain([&*"k".repeat(2000)]) {
+        data[key] = json!([1]);
+    }
+    data["deep"] = (0..20).fold(json!("a"), |inner, _| json!({"a": [inner]}));
+    // A list of these takes several chunks.
+    data["large"] = "a".repeat(300_000).into();
+    for name in ["a", "b"] {
+        server.post(REVISIONS, &json!({"metadata": {"name": name}, "revision": 1, "data": data})).await.ok();
+    }
+    for suffix in ["", "/a", "/missing", "?labelSelector=none"] {
+        let path = format!("{REVISIONS}{suffix}");
+        let answer = server.send(Method::GET, &path, &[("accept", "application/yaml")], "").await;
+        assert_eq!(answer.content_type(), "application/yaml");
+        assert!(answer.body.starts_with(b"apiVersion: "), "{path}");
+        assert!(api_schema::parse::yaml(&answer.body).unwrap().value == server.get(&path).await.json(), "{path}");
+    }
+    let table =
+        server.send(Method::GET, REVISIONS, &[("accept", "application/yaml;as=Table;g=meta.k8s.io;v=v1")], "").await;
+    assert_eq!(api_schema::parse::yaml(&table.body).unwrap().value["rows"][1]["cells"][0], "b");
 }
