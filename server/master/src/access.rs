@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use api_duration::flag;
-use api_rest::access::{AccessOptions, Audit, AuditLog, RequestHeaders, ReviewWebhook};
+use api_rest::access::{AccessOptions, ActiveAuthentication, Audit, AuditLog, RequestHeaders, ReviewWebhook};
 use clap::ArgAction::Set;
 use http::HeaderName;
 use trireme_api_port::client_authentication::ClientAuthorities;
@@ -15,7 +15,7 @@ use trireme_pki::tls;
 use trireme_process::config_errors::ConfigErrors;
 
 use crate::audit_file::{AuditFile, Rotation, StandardOutput};
-use crate::authorization::{self, ConfigFile};
+use crate::authorization::{self, ConfigFile, reload_on_change};
 use crate::webhook_config;
 
 /// Who is let in, how many at once, and what is recorded of it.
@@ -30,7 +30,7 @@ pub struct AccessArgs {
     /// Accept the bootstrap tokens in kube-system.
     #[arg(long, action = Set, default_value_t = true, value_name = "BOOL")]
     enable_bootstrap_token_auth: bool,
-    /// OpenID Connect issuers: an AuthenticationConfiguration of apiserver.config.k8s.io/v1.
+    /// OpenID Connect issuers: an AuthenticationConfiguration of apiserver.config.k8s.io/v1. It is reloaded.
     #[arg(long, value_name = "FILE")]
     authentication_config: Option<PathBuf>,
     /// Authorities of users' certificates, beside the cluster's own.
@@ -93,7 +93,22 @@ pub struct Access {
     /// For its port.
     pub authorities: ClientAuthorities,
     /// The file of `--authorization-config`, which is reloaded.
-    pub(super) authorization_file: Option<ConfigFile>,
+    authorization_file: Option<ConfigFile>,
+    /// The file of `--authentication-config`, which is reloaded.
+    authentication_file: Option<PathBuf>,
+}
+
+impl Access {
+    /// Starts the tasks that reload the configuration files.
+    pub(super) fn spawn_reloads(&self) {
+        if let Some(file) = self.authorization_file.clone() {
+            tokio::spawn(file.follow(self.options.authorizers.clone()));
+        }
+        if let Some(path) = self.authentication_file.clone() {
+            let active = self.options.authentication.clone();
+            tokio::spawn(reload_on_change(path, "authentication", move |file| Ok(active.replace(parse(file)?)?)));
+        }
+    }
 }
 
 impl AccessArgs {
@@ -112,7 +127,9 @@ impl AccessArgs {
             anonymous: self.anonymous_auth && !authorizers.has_always_allow(),
             authorizers,
             static_tokens: load(errors, &self.token_auth_file, parsed).unwrap_or_default(),
-            authentication: Arc::new(load(errors, &self.authentication_config, parsed).unwrap_or_default()),
+            authentication: ActiveAuthentication::new(
+                load(errors, &self.authentication_config, parsed).unwrap_or_default(),
+            ),
             bootstrap_tokens: self.enable_bootstrap_token_auth,
             request_headers: RequestHeaders {
                 username: self.requestheader_username_headers.clone(),
@@ -130,7 +147,13 @@ impl AccessArgs {
             proxies: load(errors, &self.requestheader_client_ca_file, certificates),
             proxy_names: self.requestheader_allowed_names.clone(),
         };
-        std::mem::take(errors).into_result().map(|()| Access { options, authorities, authorization_file })
+        let authentication_file = self.authentication_config.clone();
+        std::mem::take(errors).into_result().map(|()| Access {
+            options,
+            authorities,
+            authorization_file,
+            authentication_file,
+        })
     }
 
     fn audit(&self, errors: &mut ConfigErrors) -> Option<Audit> {
@@ -150,8 +173,11 @@ fn load<T>(errors: &mut ConfigErrors, flag: &Option<PathBuf>, open: impl FnOnce(
 }
 
 fn parsed<T: FromStr<Err = String>>(path: &Path) -> Result<T> {
-    let file = std::fs::read(path)?;
-    api_schema::yaml::decode(&file).map_err(anyhow::Error::msg)?.parse().map_err(anyhow::Error::msg)
+    parse(&std::fs::read(path)?)
+}
+
+fn parse<T: FromStr<Err = String>>(file: &[u8]) -> Result<T> {
+    api_schema::yaml::decode(file).map_err(anyhow::Error::msg)?.parse().map_err(anyhow::Error::msg)
 }
 
 fn certificates(path: &Path) -> Result<String> {

@@ -10,7 +10,7 @@ use api_rest::access::{AbacPolicy, Authorizer, Authorizers, ReviewWebhook, Webho
 
 use crate::webhook_config::{self, FilesBeside};
 
-/// How often the file of `--authorization-config` is read, as the files of certificates are.
+/// How often a reloaded file is read, as the files of certificates are.
 const RELOAD_EVERY: Duration = Duration::from_secs(2);
 
 /// Who decides about requests.
@@ -41,6 +41,7 @@ pub(super) struct Args {
 }
 
 /// The file of `--authorization-config`.
+#[derive(Clone)]
 pub(super) struct ConfigFile {
     path: PathBuf,
     policy: Option<Arc<AbacPolicy>>,
@@ -105,27 +106,34 @@ impl ConfigFile {
         read_authorizers(file, self.policy.as_ref(), &FilesBeside(self.path.clone())).map_err(Error::msg)
     }
 
-    /// Replaces the authorizers whenever the file changes, for ever. A file with a mistake leaves them as they are, and is tried
-    /// again: a kubeconfig that it names may still be on its way.
+    /// Replaces the authorizers whenever the file changes.
     pub(super) async fn follow(self, authorizers: Authorizers) {
-        let (mut in_force, mut last_error) = (None::<Vec<u8>>, String::new());
-        loop {
-            let mut reload = || -> Result<()> {
-                let file = std::fs::read(&self.path)?;
-                if in_force.as_ref() != Some(&file) {
-                    authorizers.replace(self.parse(&file)?).map_err(Error::msg)?;
-                    tracing::info!(file = %self.path.display(), "the authorization configuration is in force");
-                    in_force = Some(file);
-                }
-                Ok(())
-            };
-            let error = reload().err().map(|error| format!("{error:#}")).unwrap_or_default();
-            if !error.is_empty() && error != last_error {
-                tracing::warn!(file = %self.path.display(), error, "the authorization configuration is not reloaded");
+        let apply = |file: &[u8]| authorizers.replace(self.parse(file)?).map_err(Error::msg);
+        reload_on_change(self.path.clone(), "authorization", apply).await;
+    }
+}
+
+/// Applies a configuration file whenever it changes, for ever. A file with a mistake changes nothing, and is tried again: a
+/// kubeconfig that it names may still be on its way.
+pub(super) async fn reload_on_change(path: PathBuf, subject: &'static str, apply: impl Fn(&[u8]) -> Result<()>) {
+    let mut in_force = None::<Vec<u8>>;
+    let mut last_error = String::new();
+    loop {
+        let mut reload = || -> Result<()> {
+            let file = std::fs::read(&path)?;
+            if in_force.as_ref() != Some(&file) {
+                apply(&file)?;
+                tracing::info!(file = %path.display(), "the {subject} configuration is in force");
+                in_force = Some(file);
             }
-            last_error = error;
-            tokio::time::sleep(RELOAD_EVERY).await;
+            Ok(())
+        };
+        let error = reload().err().map(|error| format!("{error:#}")).unwrap_or_default();
+        if !error.is_empty() && error != last_error {
+            tracing::warn!(file = %path.display(), error, "the {subject} configuration is not reloaded");
         }
+        last_error = error;
+        tokio::time::sleep(RELOAD_EVERY).await;
     }
 }
 

@@ -313,9 +313,7 @@ fn serve(
             started = Box::pin(readiness::open_store(node)) => started?,
             () = shutdown::requested(&mut stop) => return Ok(()),
         };
-        if let Some(file) = access.authorization_file {
-            tokio::spawn(file.follow(access.options.authorizers.clone()));
-        }
+        access.spawn_reloads();
         let active_ca = watch::Sender::new(credentials.active_ca(authority.map(Arc::new)));
         let ca = active_ca.subscribe();
         let parts = router::Parts {

@@ -191,7 +191,7 @@ fn barrier(api: &Api, info: &RequestInfo<'_>, query: &str) -> ReadBarrier {
 /// so it cannot make a member ask the quorum or a webhook for anything else.
 fn anonymous(api: &Api, path: &str, attributes: Attributes<'_>) -> Result<Identity, Status> {
     let identity = Identity::anonymous();
-    let is_admitted = api.config.access.anonymous && api.config.access.authentication.admits_anonymous(path);
+    let is_admitted = api.config.access.anonymous && api.config.access.authentication.current().admits_anonymous(path);
     if is_admitted && authorization::allowed(api, &identity, attributes) {
         Ok(identity)
     } else {

@@ -18,7 +18,9 @@ pub use crate::audit::annotations::annotate;
 pub use crate::audit::grpc_call::AuditedCall;
 pub use crate::audit::policy::AuditPolicy;
 pub use crate::authentication::front_proxy::FrontProxy;
-pub use crate::authentication::oidc::configuration::AuthenticationConfiguration;
+pub use crate::authentication::oidc::configuration::{
+    ActiveAuthentication, AnonymousChanged, AuthenticationConfiguration,
+};
 pub use crate::authentication::static_tokens::StaticTokens;
 pub use crate::authorization::abac::AbacPolicy;
 pub use crate::authorization::authorizers::{Authorizer, Authorizers, WebhookAuthorizer};

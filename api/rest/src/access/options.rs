@@ -6,7 +6,7 @@ use http::HeaderName;
 
 use super::kubeconfig::{ReviewWebhook, Webhook};
 use crate::audit::policy::AuditPolicy;
-use crate::authentication::oidc::configuration::AuthenticationConfiguration;
+use crate::authentication::oidc::configuration::ActiveAuthentication;
 use crate::authentication::static_tokens::StaticTokens;
 use crate::authorization::authorizers::Authorizers;
 
@@ -20,7 +20,7 @@ pub struct AccessOptions {
     /// Whether the bootstrap tokens in `kube-system` are accepted.
     pub bootstrap_tokens: bool,
     /// OpenID Connect issuers, and the paths for clients without credentials.
-    pub authentication: Arc<AuthenticationConfiguration>,
+    pub authentication: ActiveAuthentication,
     /// Where a front proxy names the user.
     pub request_headers: RequestHeaders,
     /// Is asked about tokens that no other authenticator knows.
@@ -47,7 +47,7 @@ impl Default for AccessOptions {
             anonymous: true,
             static_tokens: StaticTokens::default(),
             bootstrap_tokens: true,
-            authentication: Arc::default(),
+            authentication: ActiveAuthentication::default(),
             request_headers: RequestHeaders::default(),
             token_webhook: None,
             authorizers: Authorizers::default(),

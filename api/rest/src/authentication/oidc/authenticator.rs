@@ -20,7 +20,8 @@ const LEEWAY_S: f64 = 60.0;
 
 pub(in crate::authentication) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, TokenError> {
     let (api, token) = (check.api, Unverified::parse(check.token).ok_or(TokenError::Foreign)?);
-    let mut providers = api.config.access.authentication.jwt.iter();
+    let configuration = api.config.access.authentication.current();
+    let mut providers = configuration.jwt.iter();
     let provider =
         providers.find(|provider| token.claims["iss"] == provider.issuer.url.as_str()).ok_or(TokenError::Foreign)?;
     let fetch = async {

@@ -1,7 +1,9 @@
 //! The file of `--authentication-config`.
 
 use std::str::FromStr;
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use serde::Deserialize;
 
 use super::key_set::KeySet;
@@ -16,14 +18,52 @@ pub struct AuthenticationConfiguration {
     anonymous: Option<Anonymous>,
 }
 
-#[derive(Default, Deserialize)]
+/// The configuration in force. Clones share it, so that one of them can replace it.
+#[derive(Clone, Default)]
+pub struct ActiveAuthentication(Arc<RwLock<Arc<AuthenticationConfiguration>>>);
+
+/// A reload would change anonymous access, which kube-apiserver does not allow either.
+#[derive(Debug, thiserror::Error)]
+#[error("anonymous: cannot be changed without a restart")]
+pub struct AnonymousChanged;
+
+impl ActiveAuthentication {
+    /// Puts the first configuration in force.
+    pub fn new(configuration: AuthenticationConfiguration) -> Self {
+        Self(Arc::new(RwLock::new(Arc::new(configuration))))
+    }
+
+    /// Puts another configuration in force. An unchanged issuer keeps its keys, so its users stay logged in while it is down.
+    ///
+    /// # Errors
+    /// When the field `anonymous` differs.
+    pub fn replace(&self, mut next: AuthenticationConfiguration) -> Result<(), AnonymousChanged> {
+        let current = self.current();
+        if next.anonymous != current.anonymous {
+            return Err(AnonymousChanged);
+        }
+        for provider in &mut next.jwt {
+            if let Some(known) = current.jwt.iter().find(|known| known.issuer.has_same_keys(&provider.issuer)) {
+                provider.keys = known.keys.clone();
+            }
+        }
+        *self.0.write() = Arc::new(next);
+        Ok(())
+    }
+
+    pub(crate) fn current(&self) -> Arc<AuthenticationConfiguration> {
+        self.0.read().clone()
+    }
+}
+
+#[derive(Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Anonymous {
     enabled: bool,
     conditions: Vec<Condition>,
 }
 
-#[derive(Deserialize)]
+#[derive(PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Condition {
     path: String,
@@ -38,7 +78,7 @@ pub(super) struct Provider {
     pub(super) claim_mappings: ClaimMappings,
     pub(super) user_validation_rules: Vec<UserRule>,
     #[serde(skip)]
-    pub(super) keys: KeySet,
+    pub(super) keys: Arc<KeySet>,
 }
 
 #[derive(Default, Deserialize)]
@@ -50,6 +90,14 @@ pub(super) struct Issuer {
     pub(super) certificate_authority: Option<String>,
     pub(super) audiences: Vec<String>,
     audience_match_policy: String,
+}
+
+impl Issuer {
+    fn has_same_keys(&self, other: &Self) -> bool {
+        self.url == other.url
+            && self.discovery_url == other.discovery_url
+            && self.certificate_authority == other.certificate_authority
+    }
 }
 
 impl FromStr for AuthenticationConfiguration {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_json::{Value, json};
-use api_rest::access::{AuthenticationConfiguration, ReviewWebhook};
+use api_rest::access::{ActiveAuthentication, AuthenticationConfiguration, ReviewWebhook};
 use api_rest::outbound::InProcess;
 use axum::response::Redirect;
 use axum::routing::get;
@@ -53,7 +53,8 @@ async fn an_id_token_is_checked_and_mapped_to_a_user() {
     let published = Arc::new(Mutex::new(documents(&old)));
     let served = published.clone();
     let issuer = Router::new().fallback(move || std::future::ready(Json(served.lock().clone())));
-    let first = server(|access| access.authentication = Arc::new(CONFIGURATION.parse().unwrap())).await;
+    let first =
+        server(|access| access.authentication = ActiveAuthentication::new(CONFIGURATION.parse().unwrap())).await;
     let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(issuer))).await;
     let user = async |key, algorithm, claims: &Value| server.whoami(&token(key, algorithm, claims)).await;
 
@@ -95,7 +96,8 @@ async fn keys_may_be_slow_and_behind_redirects() {
         .route("/keys", get(async || Redirect::permanent("https://cdn.test/old/keys")))
         .route("/old/keys", get(async || Redirect::temporary("new")))
         .fallback(move || tokio::time::sleep(Duration::from_secs(6)).map(|()| Json(published)));
-    let first = server(|access| access.authentication = Arc::new(CONFIGURATION.parse().unwrap())).await;
+    let first =
+        server(|access| access.authentication = ActiveAuthentication::new(CONFIGURATION.parse().unwrap())).await;
     let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(issuer))).await;
     let claims = json!({
         "iss": "https://idp.test", "aud": "cluster", "exp": "100000000000", "hd": "a", "email": "e", "roles": "x",
@@ -110,7 +112,7 @@ async fn the_webhook_is_asked_about_a_token_that_the_issuers_rules_refuse() {
     answer["status"] = json!({"authenticated": true, "user": {"username": "by-webhook"}});
     let peers = Router::new().fallback(async move || Json(answer));
     let first = server(|access| {
-        access.authentication = Arc::new(CONFIGURATION.parse().unwrap());
+        access.authentication = ActiveAuthentication::new(CONFIGURATION.parse().unwrap());
         let webhook = super::webhook();
         access.token_webhook =
             Some(ReviewWebhook { webhook, granted_ttl: Duration::ZERO, refused_ttl: Duration::ZERO });
@@ -119,6 +121,27 @@ async fn the_webhook_is_asked_about_a_token_that_the_issuers_rules_refuse() {
     let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(peers))).await;
     let claims = json!({"iss": "https://idp.test", "aud": "other", "exp": 1e11});
     assert_eq!(server.whoami(&token(&key, "ES256", &claims)).await["username"], "by-webhook");
+}
+
+#[tokio::test]
+async fn a_reload_applies_at_once_and_keeps_the_issuers_keys() {
+    let key = key();
+    let published = Arc::new(Mutex::new(documents(&key)));
+    let served = published.clone();
+    let issuer = Router::new().fallback(move || std::future::ready(Json(served.lock().clone())));
+    let active = ActiveAuthentication::new(CONFIGURATION.parse().unwrap());
+    let first = server(|access| access.authentication = active.clone()).await;
+    let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(issuer))).await;
+    let claims =
+        json!({"iss": "https://idp.test", "aud": "cluster", "exp": 1e11, "hd": "a", "email": "e", "roles": "x"});
+    let token = token(&key, "ES256", &claims);
+    assert_eq!(server.whoami(&token).await["username"], "idp:e");
+    *published.lock() = Value::Null;
+    active.replace(CONFIGURATION.replace("idp:", "new:").parse().unwrap()).unwrap();
+    let closed =
+        "{apiVersion: apiserver.config.k8s.io/v1, kind: AuthenticationConfiguration, anonymous: {enabled: false}}";
+    assert!(active.replace(closed.parse().unwrap()).is_err());
+    assert_eq!(server.whoami(&token).await["username"], "new:e");
 }
 
 #[test]
