@@ -124,3 +124,27 @@ fn flags_switch_plugins_on_and_off() {
         ChainError::Unknown("DeviceAdminAccess".to_owned())
     );
 }
+
+#[test]
+fn always_pull_images_refuses_a_volume_that_a_webhook_changed() {
+    let scene = Scene { chain: Chain::new(&["AlwaysPullImages".to_owned()], &[]).unwrap(), ..Scene::new() };
+    let volumes = json!({"volumes": [{"name": "v", "image": {"reference": "private", "pullPolicy": "Never"}}]});
+    let mut admitted = scene.admitted("pods/p", pod(volumes, json!({"image": "i"})));
+    assert_eq!(admitted["spec"]["volumes"][0]["image"]["pullPolicy"], "Always");
+    admitted["spec"]["volumes"][0]["image"]["pullPolicy"] = "Never".into();
+    let mut review = Review {
+        kind: kind("pods"),
+        operation: Operation::Create,
+        subresource: "",
+        namespace: "ns",
+        name: "p",
+        old: &Value::Null,
+        user: "jane",
+        node: None,
+        cluster: &scene,
+        settings: &scene.settings,
+        outcome: Outcome::default(),
+    };
+    let refusal = format!("{:?}", scene.chain.validate(&mut review, &admitted).unwrap_err());
+    assert!(refusal.contains("spec.volumes[0].image.pullPolicy: Unsupported value"), "{refusal}");
+}

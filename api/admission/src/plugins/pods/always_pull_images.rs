@@ -1,7 +1,7 @@
 //! AlwaysPullImages: every image is pulled, so that a pod needs credentials also for an image that its node has.
 
 use api_types::View;
-use api_types::core::{Container, EphemeralContainer, Pod, PodSpec, PullPolicy, Volume};
+use api_types::core::{Container, EphemeralContainer, ImageVolumeSource, Pod, PodSpec, PullPolicy, Volume};
 
 use crate::pod;
 use crate::review::{Plugin, Refusal, Review, mutating, require, validating};
@@ -16,7 +16,13 @@ pub(crate) const PLUGIN: Plugin = Plugin {
 /// Pods from before the plugin was enabled can still be updated.
 fn brings_new_image(review: &Review<'_>, pod: &Pod) -> bool {
     (review.writes() || review.updates("ephemeralcontainers"))
-        && pod::images(pod).any(|image| pod::images(Pod::of(review.old)).all(|old| old != image))
+        && images(pod).any(|image| images(Pod::of(review.old)).all(|old| old != image))
+}
+
+/// The images of containers and volumes.
+fn images(pod: &Pod) -> impl Iterator<Item = &str> {
+    let volumes = pod.spec().volumes().iter().filter_map(|volume| volume.image().present());
+    pod::images(pod).chain(volumes.map(ImageVolumeSource::reference))
 }
 
 fn mutate(review: &mut Review<'_>, pod: &mut Pod) -> Result<(), Refusal> {
@@ -47,7 +53,16 @@ fn validate(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
     check_policies(PodSpec::INIT_CONTAINERS.name(), spec.init_containers().iter())?;
     check_policies(PodSpec::CONTAINERS.name(), spec.containers().iter())?;
     let ephemeral = spec.ephemeral_containers().iter().map(EphemeralContainer::as_container);
-    check_policies(PodSpec::EPHEMERAL_CONTAINERS.name(), ephemeral)
+    check_policies(PodSpec::EPHEMERAL_CONTAINERS.name(), ephemeral)?;
+    for (index, volume) in spec.volumes().iter().enumerate() {
+        let Some(image) = volume.image().present() else { continue };
+        require!(
+            image.pull_policy() == Some(PullPolicy::Always),
+            "spec.volumes[{index}].image.pullPolicy: Unsupported value: {:?}: supported values: \"Always\"",
+            image.text(ImageVolumeSource::PULL_POLICY).unwrap_or_default()
+        );
+    }
+    Ok(())
 }
 
 fn check_policies<'a>(list: &str, containers: impl Iterator<Item = &'a Container>) -> Result<(), Refusal> {
