@@ -32,7 +32,7 @@ impl RemoteApi {
     }
 
     /// Its APIVersionDiscovery. Clients report a stale one as a group that failed.
-    async fn discovery(&self, api: &Api) -> Value {
+    pub(super) async fn discovery(&self, api: &Api) -> Value {
         let fetch = async { Some(self.resources(items(&self.document(api, &self.path()).await?, "resources"))) };
         match self.discovery.get(fetch).await {
             Some(resources) => json!({"version": self.version, "freshness": "Current", "resources": resources}),

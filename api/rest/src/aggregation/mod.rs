@@ -4,6 +4,7 @@
 //! of the front-proxy certificate. Built-in versions cannot be handed over.
 
 mod documents;
+mod objects;
 mod proxy;
 mod remote;
 mod resource_metrics;

@@ -60,13 +60,23 @@ impl RemoteApi {
                 .map(|json| json.to_string().into())
                 .map_err(|_| DialError::Status(http::StatusCode::NOT_FOUND));
         }
-        let mut request = Request::get(path).header(ACCEPT, "application/json").body(Body::empty())?;
+        let request = Request::get(path).header(ACCEPT, "application/json").body(Body::empty())?;
+        self.fetch_as(api, identity, request, timeout).await
+    }
+
+    pub(super) async fn fetch_as(
+        &self,
+        api: &Api,
+        identity: &Identity,
+        mut request: Request,
+        timeout: Duration,
+    ) -> Result<Bytes, DialError> {
         name_user(request.headers_mut(), identity)?;
         self.endpoint.as_ref().map_err(DialError::clone)?.fetch(api, request, timeout).await
     }
 
     /// Without `Retry-After`: clients would repeat every discovery ten times.
-    fn require_available(&self) -> Result<(), Status> {
+    pub(super) fn require_available(&self) -> Result<(), Status> {
         let message = "the server is currently unable to handle the request";
         if self.is_available() { Ok(()) } else { Err(Status::new(503, StatusReason::ServiceUnavailable, message)) }
     }

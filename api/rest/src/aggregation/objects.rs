@@ -1,0 +1,154 @@
+//! The objects of aggregated APIs, for the garbage collector and the namespace controller.
+
+use std::time::Instant;
+
+use api_json::{Value, json};
+use api_kinds::path::{items, text};
+use axum::body::Body;
+use futures::future::BoxFuture;
+use http::header::{ACCEPT, CONTENT_TYPE};
+use http::{Method, Request, StatusCode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+
+use super::remote::{RemoteApi, for_path};
+use crate::loopback::Caller;
+use crate::outbound::{DialError, forward};
+use crate::{Api, Status, StatusReason};
+
+/// The page size of client-go's pager.
+const PAGE_SIZE: usize = 500;
+/// The most objects of one resource that the leader holds in memory: about 100 MB.
+const OBJECTS_MAX: usize = 100_000;
+const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
+/// The fields of `metadata` that the controllers read.
+const FIELDS: [&str; 7] =
+    ["namespace", "name", "uid", "resourceVersion", "ownerReferences", "finalizers", "deletionTimestamp"];
+
+fn escape(segment: &str) -> PercentEncode<'_> {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+    utf8_percent_encode(segment, ESCAPED)
+}
+
+impl Api {
+    /// Lists the deletable objects of the API at a path such as `/apis/pets.io/v1`, in one namespace or, if that is empty,
+    /// everywhere. The result has the form `[{kind, plural, objects: [{path, metadata}]}]`.
+    ///
+    /// # Errors
+    /// When the API is unavailable, or a list is incomplete.
+    pub fn list_aggregated<'a>(
+        &'a self,
+        caller: &'a Caller,
+        path: &'a str,
+        namespace: &'a str,
+    ) -> BoxFuture<'a, Result<Value, Status>> {
+        Box::pin(async move {
+            let remote = for_path(self, path).ok_or_else(Status::no_such_path)?;
+            remote.require_available()?;
+            let discovery = remote.discovery(self).await;
+            let resources = discovery["resources"].as_array().ok_or_else(|| Status::internal("discovery failed"))?;
+            let mut lists = Vec::new();
+            for resource in resources {
+                let allows = |verb: &str| items(resource, "verbs").iter().any(|own| *own == verb);
+                if !(allows("list") && allows("delete") && (namespace.is_empty() || resource["scope"] == "Namespaced"))
+                {
+                    continue;
+                }
+                let plural = text(resource, "resource");
+                let kind = text(&resource["responseKind"], "kind");
+                match remote.list(self, caller, plural, namespace).await {
+                    Ok(objects) => lists.push(json!({"kind": kind, "plural": plural, "objects": objects})),
+                    // Some servers advertise more than they serve.
+                    Err(DialError::Status(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED)) => {}
+                    Err(error) => return Err(forward::unreachable(error)),
+                }
+            }
+            Ok(lists.into())
+        })
+    }
+
+    /// Deletes an object of an aggregated API, with these `DeleteOptions`.
+    ///
+    /// # Errors
+    /// When the API is unavailable or refuses.
+    pub fn delete_aggregated<'a>(
+        &'a self,
+        caller: &'a Caller,
+        path: &'a str,
+        options: &'a Value,
+    ) -> BoxFuture<'a, Result<(), Status>> {
+        Box::pin(self.write_aggregated(caller, Method::DELETE, path, options))
+    }
+
+    /// Sends a merge patch for an object of an aggregated API.
+    ///
+    /// # Errors
+    /// When the API is unavailable or refuses.
+    pub fn patch_aggregated<'a>(
+        &'a self,
+        caller: &'a Caller,
+        path: &'a str,
+        patch: &'a Value,
+    ) -> BoxFuture<'a, Result<(), Status>> {
+        Box::pin(self.write_aggregated(caller, Method::PATCH, path, patch))
+    }
+
+    async fn write_aggregated(&self, caller: &Caller, method: Method, path: &str, body: &Value) -> Result<(), Status> {
+        let remote = for_path(self, path).ok_or_else(Status::no_such_path)?;
+        let media_type = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+        let request = Request::builder().method(method).uri(path).header(CONTENT_TYPE, media_type);
+        let request = request.body(Body::from(body.to_string())).map_err(Status::internal)?;
+        let timeout = caller.deadline.saturating_duration_since(Instant::now());
+        match remote.fetch_as(self, &caller.identity, request, timeout).await {
+            Ok(_) => Ok(()),
+            Err(DialError::Status(StatusCode::NOT_FOUND)) => Err(Status::no_such_path()),
+            Err(DialError::Status(StatusCode::CONFLICT)) => {
+                Err(Status::new(409, StatusReason::Conflict, "the object has been modified"))
+            }
+            Err(error) => Err(forward::unreachable(error)),
+        }
+    }
+}
+
+impl RemoteApi {
+    fn collection(&self, plural: &str, namespace: &str) -> String {
+        match namespace {
+            "" => format!("{}/{}", self.path(), escape(plural)),
+            _ => format!("{}/namespaces/{}/{}", self.path(), escape(namespace), escape(plural)),
+        }
+    }
+
+    async fn list(&self, api: &Api, caller: &Caller, plural: &str, namespace: &str) -> Result<Vec<Value>, DialError> {
+        let first_page = format!("{}?limit={PAGE_SIZE}", self.collection(plural, namespace));
+        let mut path = first_page.clone();
+        let mut objects = Vec::new();
+        for _ in 0..OBJECTS_MAX / PAGE_SIZE {
+            let request = Request::get(&path).header(ACCEPT, METADATA_LIST).body(Body::empty())?;
+            let timeout = caller.deadline.saturating_duration_since(Instant::now());
+            let body = self.fetch_as(api, &caller.identity, request, timeout).await?;
+            let page: Value = api_json::from_slice(&body).unwrap_or_default();
+            // Taken for an empty list, it would make every owner look deleted.
+            if !page["items"].is_array() && !text(&page, "kind").ends_with("List") {
+                return Err(DialError::Transport(format!("the response for {plural} is not a list")));
+            }
+            for item in items(&page, "items") {
+                let metadata = &item["metadata"];
+                let name = text(metadata, "name");
+                let home = text(metadata, "namespace");
+                // Without a name, the path would be that of the whole collection.
+                if matches!(name, "" | "." | "..") || !(namespace.is_empty() || home == namespace) {
+                    continue;
+                }
+                let path = format!("{}/{}", self.collection(plural, home), escape(name));
+                let present = FIELDS.into_iter().filter(|field| !metadata[*field].is_null());
+                let metadata: Value = present.map(|field| (field, metadata[field].clone())).collect();
+                objects.push(json!({"path": path, "metadata": metadata}));
+            }
+            match text(&page["metadata"], "continue") {
+                "" => return Ok(objects),
+                _ if objects.len() >= OBJECTS_MAX => break,
+                token => path = format!("{first_page}&continue={}", escape(token)),
+            }
+        }
+        Err(DialError::Transport(format!("the list of {plural} is too long: the limit is {OBJECTS_MAX} objects")))
+    }
+}
