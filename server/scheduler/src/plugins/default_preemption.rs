@@ -112,7 +112,9 @@ fn select_victims(pod: &Pod, cycle: &mut Cycle, info: &NodeInfo, cluster: &Clust
     if let Some(reasons) = dry_run.rejection_reasons(pod) {
         return Err(reasons);
     }
-    lower.sort_by_key(|other| (other.is_deleting, super::priority_sort::sort_key(other)));
+    // A terminating pod is preferred only among equals: nodes are compared by the priorities of their victims.
+    lower
+        .sort_by_key(|other| (Reverse(other.class.priority), other.is_deleting, super::priority_sort::sort_key(other)));
     let mut allowances = BTreeMap::new();
     let mut lower: Vec<_> =
         lower.into_iter().map(|other| (other, exceeds_budget(other, &mut allowances, &cluster.objects))).collect();

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use api_json::Text;
-use api_types::View;
 use api_types::meta::PartialObjectMetadata;
+use api_types::{View, core, typed};
 use panic_boundary::{Part, contain};
 use planted_bugs::planted;
 use raft_state::Revision;
 
 use super::Scheduler;
-use crate::cache::{NodeIndex, key_of};
+use crate::cache::{NodeIndex, Resource, key_of};
 use crate::decisions::{Binding, WriteError, Writes};
-use crate::framework::{ClusterEvent, Cycle, Reservation, Step};
+use crate::framework::{Action, ClusterEvent, Cycle, Request, Reservation, Step};
 use crate::model::Pod;
 
-/// The most rounds of writes for one attempt. Four are needed; the rest is for conflicts on a claim that many pods share.
+/// The most rounds of writes for one attempt. Five are needed; the rest is for conflicts on a claim that many pods share.
 const ROUNDS_MAX: u32 = 32;
 
 /// A pod that the cache counts on a node, with what else it takes.
@@ -38,6 +38,7 @@ struct Attempt {
     assumption: Assumption,
     deadline_us: i64,
     rounds: u32,
+    is_nominated: bool,
     state: State,
 }
 
@@ -94,7 +95,8 @@ impl Scheduler {
         };
         let deadline_us = self.now_us.saturating_add(timeout.as_micros().try_into().unwrap_or(i64::MAX));
         self.binder.next_id += 1;
-        let attempt = Attempt { assumption, deadline_us, rounds: 0, state: State::Written(0, None) };
+        let attempt =
+            Attempt { assumption, deadline_us, rounds: 0, is_nominated: false, state: State::Written(0, None) };
         self.binder.attempts.insert(self.binder.next_id, attempt);
     }
 
@@ -150,6 +152,9 @@ impl Scheduler {
                 Step::Write(_) | Step::Wait => return failed("context deadline exceeded"),
             }
         }
+        if waits && !std::mem::replace(&mut attempt.is_nominated, true) {
+            requests.push(nomination(pod, node));
+        }
         if requests.is_empty() {
             attempt.state = State::Waiting(self.cluster.objects.version);
             return if waits { Poll::Pending } else { Poll::Ready(Ok(())) };
@@ -159,4 +164,11 @@ impl Scheduler {
         self.decisions.writes.push(Writes { id, requests });
         Poll::Pending
     }
+}
+
+/// Publishes the node of a pod that waits for a volume or a device, so that an autoscaler keeps that node.
+fn nomination(pod: &Pod, node: &str) -> Request {
+    let patch = typed!(core::Pod { metadata: { uid: pod.uid }, status: { nominated_node_name: node } });
+    let key = format!("{}/{}", pod.namespace(), pod.name);
+    Request { resource: Resource::Pod, key, action: Action::Patch("status", patch.into_json()) }
 }

@@ -81,3 +81,14 @@ fn a_stored_nomination_is_tried_first() {
     world.put(Pod, "ns/b", json!({"status": {"nominatedNodeName": "n2"}}));
     assert_eq!(world.schedule("b", &cpu(100, 0)), "n2");
 }
+
+#[test]
+fn a_terminating_pod_does_not_make_its_node_more_costly() {
+    let mut world = World::new();
+    for (node, millis, priority) in [("n1", 500, 9), ("n1", 500, 2), ("n2", 1000, 5), ("n3", 1000, 7)] {
+        world.bound(&format!("p{priority}"), node, &cpu(millis, priority));
+    }
+    world.put(Pod, "ns/p9", json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}}));
+    world.schedule("high", &cpu(500, 20));
+    assert_eq!(world.victims("high"), ["p2"]);
+}

@@ -99,6 +99,7 @@ fn provisioning_goes_where_there_is_room_and_may_be_refused() {
     }
     world.settle();
     assert_eq!(world.get(VolumeClaim, "ns/a")["metadata"]["annotations"][SELECTED_NODE], "n2");
+    assert_eq!(world.get(Pod, "ns/p")["status"]["nominatedNodeName"], "n2");
     world.put(VolumeClaim, "ns/a", json!({"metadata": {"annotations": null}}));
     world.put(
         StorageClass,
