@@ -22,6 +22,8 @@ pub struct Controller {
     pub at_start: fn(&View) -> Vec<Key>,
     /// Whether followers measure its durations too: see [`Timers`](crate::Timers).
     pub keeps_timers: bool,
+    /// Whether it deliberately leaves work until certain changes: see [`Runner::missed_work`](crate::Runner::missed_work).
+    pub is_edge_triggered: bool,
 }
 
 impl Controller {
@@ -40,6 +42,7 @@ impl Controller {
             after: |_, _| Vec::new(),
             at_start: |_| Vec::new(),
             keeps_timers: false,
+            is_edge_triggered: false,
         }
     }
 
@@ -48,6 +51,12 @@ impl Controller {
     #[must_use]
     pub const fn keeping_timers(self) -> Self {
         Self { keeps_timers: true, ..self }
+    }
+
+    /// Says that it deliberately leaves work until certain changes.
+    #[must_use]
+    pub const fn edge_triggered(self) -> Self {
+        Self { is_edge_triggered: true, ..self }
     }
 
     /// Says that its keys name objects of a kind.

@@ -28,6 +28,8 @@ pub struct Plan {
     pub observation: Option<Observation>,
     /// State for the next reconciliation of the key in this epoch: [`Plan::remember`].
     pub memory: Option<Memory>,
+    /// How many objects the key needs, if it may take several plans to create them. Creations far beyond that are throttled.
+    pub desired_count: i64,
 }
 
 /// The address of an object.
@@ -102,7 +104,7 @@ impl Plan {
     }
 
     /// Drops the creations that `is_barred` selects, with the events that report them.
-    pub fn drop_creations(&mut self, is_barred: impl Fn(&Target) -> bool) {
+    pub fn drop_creations(&mut self, mut is_barred: impl FnMut(&Target) -> bool) {
         let mut is_dropped = false;
         self.intents.retain(|intent| {
             is_dropped = match intent {
@@ -230,6 +232,28 @@ pub enum Intent {
     Get {
         /// Path and query.
         path: String,
+    },
+    /// List the deletable objects of an aggregated API. The next reconciliation finds them in [`Now::answers`], and its view
+    /// is at least as new as the list.
+    ListAggregated {
+        /// The API, as `/apis/pets.io/v1`.
+        path: String,
+        /// Empty for the whole cluster.
+        namespace: String,
+    },
+    /// Delete an object of an aggregated API.
+    DeleteAggregated {
+        /// The object.
+        path: String,
+        /// `DeleteOptions`
+        options: Value,
+    },
+    /// JSON merge patch of an object of an aggregated API.
+    PatchAggregated {
+        /// The object.
+        path: String,
+        /// RFC 7386.
+        patch: Value,
     },
     /// As `Patch` of a Secret, with a new token of an account in `data.token`.
     IssueToken {

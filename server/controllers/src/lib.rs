@@ -25,6 +25,6 @@ pub use intent::{Deletion, Intent, Plan, Target};
 pub use key::Key;
 pub use node_settings::NodeSettings;
 pub use now::{Answers, Memory, Moment, Now, Observation, Refusal};
-pub use runner::{PendingPlan, Runner};
+pub use runner::{MissedWork, PendingPlan, Runner};
 pub use timers::{TimerAge, Timers};
 pub use view::{Index, View};

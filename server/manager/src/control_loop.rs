@@ -97,6 +97,7 @@ pub(super) async fn run(
             () = &mut metrics_timer, if !is_idle => {
                 options.metrics.queues(runner.depths(), scheduling.scheduler.depths());
                 bootstrap_controller.check_members(options);
+                runtime.check_at_rest(&|| runner.missed_work(executor.moment()));
                 is_idle = true;
                 continue;
             }

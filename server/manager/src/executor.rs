@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_rest::loopback::Caller;
-use api_rest::{Api, Identity, Status, WriteFailure};
+use api_rest::{Api, Status, WriteFailure};
 use raft_state::Epoch;
 use raft_state::store::Store;
 use server_controllers::Moment;
@@ -12,7 +12,7 @@ use server_controllers::controllers::ALL;
 use tokio::sync::Semaphore;
 
 use super::clock::Clock;
-use super::{Metrics, Options, Runtime};
+use super::{Metrics, Options, Runtime, users};
 
 /// The timeout of a request. It covers several elections, so that only a request without a quorum runs into it.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -61,7 +61,7 @@ impl Executor {
     /// The caller of requests that a component sends.
     pub(super) fn caller(&self, component: &str) -> Caller {
         Caller {
-            identity: Identity::component(component),
+            identity: users::identity(component),
             manager: component.to_owned(),
             epoch: Some(self.epoch),
             deadline: self.runtime.now() + REQUEST_TIMEOUT,

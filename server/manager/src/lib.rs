@@ -17,6 +17,7 @@ mod plan_execution;
 mod runtime;
 mod scheduler_options;
 mod scheduling;
+mod users;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +36,7 @@ pub use runtime::Runtime;
 pub use scheduler_options::SchedulerOptions;
 pub use server_controllers::controllers::{selection, unknown_conditions};
 pub use server_controllers::runner::QueueDepth;
-pub use server_controllers::{NodeSettings, TimerAge};
+pub use server_controllers::{MissedWork, NodeSettings, TimerAge};
 
 /// How long opening an epoch may take. Then the leadership is checked again: it may have moved.
 const OPEN_EPOCH_TIMEOUT: Duration = Duration::from_secs(5);

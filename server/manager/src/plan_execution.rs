@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use api_json::Value;
+use api_kinds::core::endpoints::ENDPOINTS;
 use api_rest::loopback::{Address, Caller, EventReport, Verb};
 use api_rest::{Status, StatusReason};
 use api_types::certificates::CertificateSigningRequest;
@@ -12,11 +13,12 @@ use api_types::meta::PartialObjectMetadata;
 use api_types::{View, typed};
 use futures::stream::{FuturesUnordered, StreamExt};
 use panic_boundary::{Panic, Part, contain_future};
+use raft_state::store::ReadLevel;
 use raft_state::{Command, Txn};
 use server_controllers::intent::CREATED_NAME;
 use server_controllers::now::STORE_PROBE;
 use server_controllers::runner::PlanResult;
-use server_controllers::{Answers, Intent, PendingPlan, Refusal, Target};
+use server_controllers::{Intent, PendingPlan, Refusal, Target};
 use tokio::sync::mpsc;
 
 use super::completion::Completion;
@@ -66,6 +68,18 @@ fn permits(executor: &Executor, group: &[Intent]) -> u32 {
     (1 + bytes / PERMIT_BYTES).min(PERMITS_MAX) as u32
 }
 
+/// The controller that sends a group in Kubernetes, where Endpoints and EndpointSlices have one each.
+fn writer<'a>(controller: &'a str, group: &[Intent]) -> &'a str {
+    match group.first() {
+        Some(Intent::Create { target, .. } | Intent::Patch { target, .. } | Intent::Delete { target, .. })
+            if controller == "endpointslice-controller" && target.plural == ENDPOINTS.plural =>
+        {
+            "endpoint-controller"
+        }
+        _ => controller,
+    }
+}
+
 /// The outcome of a group of intents.
 struct Sent {
     /// The highest revision of the writes that succeeded.
@@ -77,7 +91,7 @@ struct Sent {
 /// Sends the intents of a group in order, up to the first error: events report only what succeeded.
 async fn send_group(executor: &Executor, row: usize, component: &str, group: Vec<Intent>) -> Sent {
     let _permit = executor.permits[row].acquire_many(permits(executor, &group)).await;
-    let caller = executor.controller_caller(component);
+    let caller = executor.controller_caller(writer(component, &group));
     let mut revision = 0;
     let mut created = None;
     for mut intent in group {
@@ -114,18 +128,35 @@ async fn send_contained(
 }
 
 /// Sends the reads of a plan, and its probe of the store.
-async fn read(executor: &Executor, caller: &Caller, reads: Vec<Intent>) -> Answers {
-    let mut answers = Answers::new();
+async fn read(executor: &Executor, controller: &str, reads: Vec<Intent>) -> PlanResult {
+    let mut result = PlanResult::default();
     for intent in reads {
-        if let Intent::Get { path } = intent {
-            let answer = Box::pin(executor.api.get_aggregated(caller, &path)).await;
-            answers.insert(path, answer.map_err(|status| status.message));
-        } else {
-            let outcome = executor.store.propose(vec![Command::EtcdTxn(Txn::default())], caller.deadline).await;
-            answers.insert(STORE_PROBE.to_owned(), outcome.map(|_| Value::Null).map_err(|error| error.to_string()));
-        }
+        let caller = &executor.controller_caller(controller);
+        let (path, answer) = match intent {
+            Intent::Get { path } => {
+                let answer = Box::pin(executor.api.get_aggregated(caller, &path)).await;
+                (path, answer.map_err(|status| status.message))
+            }
+            Intent::ListAggregated { path, namespace } => {
+                let answer = executor.api.list_aggregated(caller, &path, &namespace).await;
+                // No epoch fences writes to another server, so a list counts only with a view that is at least as new.
+                match executor.store.read(ReadLevel::Linearizable, caller.deadline).await {
+                    Ok(snapshot) => {
+                        result.revision = snapshot.revision();
+                        (path, answer.map_err(|status| status.message))
+                    }
+                    Err(error) => (path, Err(error.to_string())),
+                }
+            }
+            _ => {
+                let outcome = executor.store.propose(vec![Command::EtcdTxn(Txn::default())], caller.deadline).await;
+                result.failed |= outcome.is_err();
+                (STORE_PROBE.to_owned(), outcome.map(|_| Value::Null).map_err(|error| error.to_string()))
+            }
+        };
+        result.answers.insert(path, answer);
     }
-    answers
+    result
 }
 
 /// Carries out a plan, its groups of intents in parallel, and reports the result.
@@ -136,14 +167,12 @@ pub(super) async fn execute_plan(
 ) {
     let start = executor.runtime.now();
     let name = pending.controller.name;
-    let (reads, writes) =
-        pending.plan.intents.into_iter().partition(|intent| matches!(intent, Intent::Get { .. } | Intent::ProbeStore));
-    let mut result = PlanResult::default();
-    match contain_future(Part::Controller, read(&executor, &executor.controller_caller(name), reads)).await {
-        Ok(answers) => result.answers = answers,
-        Err(panic) => (result.failed, result.panic) = (true, Some(panic)),
-    }
-    result.failed |= result.answers.get(STORE_PROBE).is_some_and(Result::is_err);
+    let is_read =
+        |intent: &Intent| matches!(intent, Intent::Get { .. } | Intent::ListAggregated { .. } | Intent::ProbeStore);
+    let (reads, writes) = pending.plan.intents.into_iter().partition(is_read);
+    let mut result = contain_future(Part::Controller, read(&executor, name, reads))
+        .await
+        .unwrap_or_else(|panic| PlanResult { failed: true, panic: Some(panic), ..PlanResult::default() });
     let (mut groups, mut calls) = (VecDeque::from(group_events(writes)), FuturesUnordered::new());
     let (mut ended, mut is_obsolete) = (None, false);
     // How many more creations may be sent.
@@ -173,6 +202,7 @@ pub(super) async fn execute_plan(
             Sent { revision: executor.store.snapshot().revision(), error: None }
         });
         result.revision = result.revision.max(revision);
+        result.created += u32::from(was_creation && error.is_none());
         let Some((verb, status)) = error else { continue };
         ended = epoch_end(&status);
         let class = ErrorClass::of(&status);
@@ -244,7 +274,9 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
             let patch = typed!(CertificateSigningRequest { status: { certificate } }).into_json();
             api.call(caller, &address(target), Verb::Merge { subresource: "status", patch, at: Some(at) }).await
         }
-        Intent::InOrder(_) | Intent::Get { .. } | Intent::ProbeStore => {
+        Intent::DeleteAggregated { path, options } => api.delete_aggregated(caller, &path, &options).await.map(|()| 0),
+        Intent::PatchAggregated { path, patch } => api.patch_aggregated(caller, &path, &patch).await.map(|()| 0),
+        Intent::InOrder(_) | Intent::Get { .. } | Intent::ListAggregated { .. } | Intent::ProbeStore => {
             Err(Status::internal("a sequence of requests holds writes only"))
         }
         Intent::IssueToken { target, at, mut patch, account, uid } => {
@@ -288,8 +320,6 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
 
 #[cfg(test)]
 mod tests {
-    use api_kinds::core::endpoints::ENDPOINTS;
-
     use super::*;
 
     #[test]

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use api_json::Value;
 use raft_state::store::BoxFuture;
-use server_controllers::TimerAge;
+use server_controllers::{MissedWork, TimerAge};
 use tokio::sync::oneshot;
 
 /// Tasks, clocks and keys.
@@ -31,6 +31,9 @@ pub trait Runtime: Send + Sync + 'static {
     fn timers_request(&self) -> BoxFuture<'_, oneshot::Sender<Vec<TimerAge>>> {
         Box::pin(std::future::pending())
     }
+
+    /// Is called shortly after any activity. Tests call `find`, which reconciles every object and is too slow for a real cluster.
+    fn check_at_rest(&self, _find: &dyn Fn() -> Vec<MissedWork>) {}
 
     /// The `status.certificate` for a CertificateSigningRequest, valid between two times in seconds since the Unix epoch.
     fn sign(&self, _request: &Value, _validity_s: Range<i64>) -> Result<String, String> {

@@ -29,13 +29,22 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&POD_DISRUPTION_BUDGET) {
         return vec![change.key.clone()];
     }
-    if !change.is(&POD) {
+    let is_pod = change.is(&POD);
+    if !is_pod && !may_resize_workload(view, change) {
         return Vec::new();
     }
     let budgets = view.list(&POD_DISRUPTION_BUDGET, &change.key.namespace);
     let budgets = budgets.filter_map(|(key, _)| Some((key, Budget::find(view, key)?)));
-    let selecting = budgets.filter(|(_, budget)| change.both().any(|meta| budget.selects(meta)));
+    let selecting = budgets.filter(|(_, budget)| !is_pod || change.both().any(|meta| budget.selects(meta)));
     selecting.map(|(key, _)| key.clone()).collect()
+}
+
+/// Whether an owner got another spec or is gone. The expected pods follow its scale even if no pod changes.
+fn may_resize_workload(view: &View, change: &Change) -> bool {
+    let Some(old) = &change.old else { return false };
+    change.new.as_ref().is_none_or(|new| new.generation != old.generation)
+        && change.kind.namespaced()
+        && view.dependents(&old.uid).next().is_some()
 }
 
 /// How many pods there should be, and how many of them must serve.

@@ -1,5 +1,6 @@
 //! All controllers, in folders by topic. `docs/reference/controllers.md` lists them by their names in Kubernetes.
 
+mod aggregated;
 mod apps;
 mod auth;
 mod autoscaling;
@@ -89,6 +90,7 @@ pub static ALL: &[&Controller] = &[
     // Before the garbage collector, which deletes what it warns of.
     &garbage::owner_references::CONTROLLER,
     &garbage::collector::CONTROLLER,
+    &garbage::aggregated::CONTROLLER,
     &garbage::event_ttl::CONTROLLER,
     &unreadable::CONTROLLER,
 ];

@@ -17,6 +17,9 @@ use api_types::{View as _, typed};
 use crate::objects::{Meta, Object, Pod, Resource};
 use crate::{Change, Intent, Key, Now, Plan, View};
 
+/// The longest name of a pod or a workload, a DNS subdomain.
+pub(super) const NAME_MAX: usize = 253;
+
 /// A kind that selects pods by their labels.
 pub(super) trait Selecting: Resource {
     /// `spec.selector`
@@ -93,7 +96,8 @@ pub(super) fn metadata_from_template(template: &ObjectMeta, kind: &Kind, owner: 
 /// A pod without a name, made from a template for an owner that manages it.
 pub(super) fn pod_from_template(template: &PodTemplateSpec, kind: &Kind, owner: &Meta) -> core::Pod {
     let mut metadata = metadata_from_template(template.metadata(), kind, owner);
-    metadata.set_generate_name(format!("{}-", owner.name));
+    let separator = if owner.name.len() < NAME_MAX { "-" } else { "" };
+    metadata.set_generate_name(format!("{}{separator}", owner.name));
     typed!(core::Pod { metadata, spec: template.spec() })
 }
 

@@ -37,7 +37,7 @@ static NAMES: &[Row] = &[
     (ENDPOINT_SLICES, Some("endpointslice"), &[]),
     ("endpointslice-mirroring-controller", Some("endpointslicemirroring"), &[&endpoints::mirroring::CONTROLLER]),
     ("ephemeral-volume-controller", Some("ephemeral-volume"), &[&storage::ephemeral::CONTROLLER]),
-    ("garbage-collector-controller", Some("garbagecollector"), &[&garbage::owner_references::CONTROLLER, &garbage::collector::CONTROLLER]),
+    ("garbage-collector-controller", Some("garbagecollector"), &[&garbage::owner_references::CONTROLLER, &garbage::collector::CONTROLLER, &garbage::aggregated::CONTROLLER]),
     ("horizontal-pod-autoscaler-controller", Some("horizontalpodautoscaling"), &[&autoscaling::CONTROLLER]),
     ("job-controller", Some("job"), &[&batch::job::CONTROLLER, &batch::job::ORPHAN_PODS]),
     ("kube-apiserver-serving-clustertrustbundle-publisher-controller", None, &[&certificates::trust_bundle::CONTROLLER]),

@@ -31,22 +31,27 @@ pub struct Owner {
     /// UID of the owner.
     pub uid: String,
     /// Whether the owner is the object's controller.
-    pub controller: bool,
+    pub controller: Option<bool>,
     /// Whether the owner's foreground deletion waits for the object.
     #[serde(rename = "blockOwnerDeletion")]
-    pub blocks: bool,
+    pub blocks: Option<bool>,
 }
 
 impl Owner {
+    /// Its API group; empty for core.
+    pub fn group(&self) -> &str {
+        self.api_version.split_once('/').map_or("", |(group, _)| group)
+    }
+
     /// Its form in `metadata.ownerReferences`.
     pub fn reference(&self) -> OwnerReference {
         let mut reference =
             typed!(OwnerReference { api_version: self.api_version, kind: self.kind, name: self.name, uid: self.uid });
-        if self.controller {
-            reference.set_controller(true);
+        if let Some(controller) = self.controller {
+            reference.set_controller(controller);
         }
-        if self.blocks {
-            reference.set_block_owner_deletion(true);
+        if let Some(blocks) = self.blocks {
+            reference.set_block_owner_deletion(blocks);
         }
         reference
     }
@@ -171,6 +176,11 @@ impl Meta {
         self.deleting && self.has_finalizer(FOREGROUND)
     }
 
+    /// Whether the foreground deletion of the owner with this UID waits for it.
+    pub fn blocks(&self, uid: &str) -> bool {
+        self.owners.iter().any(|owner| owner.blocks == Some(true) && owner.uid == uid)
+    }
+
     /// Its owner references, without some.
     pub fn references_except(&self, is_left_out: impl Fn(&Owner) -> bool) -> Vec<OwnerReference> {
         self.owners.iter().filter(|owner| !is_left_out(owner)).map(Owner::reference).collect()
@@ -178,6 +188,6 @@ impl Meta {
 
     /// The owner that is its controller.
     pub fn controller(&self) -> Option<&Owner> {
-        self.owners.iter().find(|owner| owner.controller)
+        self.owners.iter().find(|owner| owner.controller == Some(true))
     }
 }

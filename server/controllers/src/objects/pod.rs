@@ -407,7 +407,7 @@ mod tests {
             revision: 7,
             generation: 4,
             labels: [("x", "y")].into_iter().collect(),
-            owners: [Owner { api_version, kind, name, uid, controller: true, blocks: true }].into(),
+            owners: [Owner { api_version, kind, name, uid, controller: Some(true), blocks: Some(true) }].into(),
             finalizers: names(&["f"]),
             deleting: true,
             created_us: 1_000_000,

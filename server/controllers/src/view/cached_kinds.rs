@@ -7,6 +7,7 @@ use memchr::memmem;
 
 /// The kinds whose complete objects are cached: those with few objects, or that controllers read often. One row each.
 static COMPLETE: &[&Kind] = &[
+    &api_kinds::api_registration::API_SERVICE,
     &api_kinds::apps::controller_revision::CONTROLLER_REVISION,
     &api_kinds::apps::daemon_set::DAEMON_SET,
     &api_kinds::apps::stateful_set::STATEFUL_SET,

@@ -133,12 +133,17 @@ impl View {
 
     /// The kind of an owner reference; `None` when it is unknown.
     pub fn kind_of(&self, owner: &Owner) -> Option<&'static Kind> {
-        self.kind(owner.api_version.split_once('/').map_or("", |(group, _)| group), &owner.kind)
+        self.kind(owner.group(), &owner.kind)
     }
 
     /// The revision up to which events are applied.
     pub fn revision(&self) -> Revision {
         self.revision
+    }
+
+    /// Whether the snapshot includes events that are not applied yet.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.revision < self.snapshot.revision()
     }
 
     /// Reports that all events up to a revision have been applied; the snapshot includes that revision.
@@ -429,6 +434,16 @@ impl View {
     /// The objects with an owner of this UID.
     pub fn dependents(&self, uid: &str) -> impl Iterator<Item = &ObjectRef> {
         self.dependents.get(uid).map(|(object_ref, _)| object_ref)
+    }
+
+    /// The objects with an owner of a kind that is not stored here. It looks at one dependent of each owner.
+    pub(crate) fn dependents_of_unknown_kinds(&self) -> BTreeSet<&ObjectRef> {
+        let of_unknown = self.dependents.iter().filter(|(uid, dependents)| {
+            let first = dependents.keys().next().and_then(|first| self.meta_of(first));
+            first
+                .is_some_and(|meta| meta.owners.iter().any(|owner| owner.uid == **uid && self.kind_of(owner).is_none()))
+        });
+        of_unknown.flat_map(|(_, dependents)| dependents.keys()).collect()
     }
 
     /// All stored objects of a namespace, read from the state: an index is not worth it for the deletion of namespaces.

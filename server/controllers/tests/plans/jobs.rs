@@ -163,7 +163,7 @@ fn pod_is_recorded_then_untracked_then_counted() {
     // A deleted pod is counted too.
     let plan = planned(job(json!({}), status), &["a Succeeded counted", "c"]);
     let empty = json!({"succeeded": null, "failed": null});
-    let expected = json!({"active": 2, "succeeded": 1, "failed": 1, "uncountedTerminatedPods": empty});
+    let expected = json!({"succeeded": 1, "failed": 1, "uncountedTerminatedPods": empty});
     assert_eq!((written(&plan), shown(&plan)), (expected, vec!["new".to_owned()]));
 }
 

@@ -3,7 +3,7 @@
 use api_json::{Value, json};
 use server_controllers::{Intent, Key, Now};
 
-use super::{plan, plans, view};
+use super::{plan, view};
 
 /// A pod of a node that does not exist.
 fn pod(phase: &str, finalizers: &[&str], is_terminating: bool) -> (String, Value) {
@@ -17,6 +17,23 @@ fn pod(phase: &str, finalizers: &[&str], is_terminating: bool) -> (String, Value
     ("core/pods/n/p".to_owned(), pod)
 }
 
+/// The requests for a pod after a wait that must last this long.
+fn after_waiting(pod: (String, Value), seconds: i64) -> Vec<Intent> {
+    let view = view(&[pod]);
+    let look = |now: Now| plan("pod-garbage-collector", &view, &Key::new("n", "p"), &now);
+    let first = look(Now::default());
+    let steady_us = seconds * 1_000_000;
+    assert_eq!((first.intents.len(), first.again_at_us), (0, Some(steady_us)));
+    look(Now { steady_us, last: first.observation, ..Now::default() }).intents
+}
+
+#[test]
+fn interrupted_removal_of_a_pod_is_completed() {
+    let mut marked = pod("Running", &[], true);
+    marked.1["metadata"]["deletionGracePeriodSeconds"] = 0.into();
+    assert!(matches!(after_waiting(marked, 5)[..], [Intent::Delete { .. }]));
+}
+
 #[test]
 fn pods_with_finalizers_fail_before_their_deletion() {
     let check = |pod: (String, Value), expected: &[&str]| {
@@ -25,7 +42,7 @@ fn pods_with_finalizers_fail_before_their_deletion() {
             Intent::Delete { .. } => "deleted".to_owned(),
             other => format!("{other:?}"),
         };
-        let found: Vec<String> = plans("pod-garbage-collector", &view(&[pod])).iter().map(shown).collect();
+        let found: Vec<String> = after_waiting(pod, 40).iter().map(shown).collect();
         assert_eq!(found, expected);
     };
     check(pod("Running", &[], false), &["deleted"]);

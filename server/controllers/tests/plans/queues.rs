@@ -2,7 +2,7 @@
 
 use api_json::json;
 use server_controllers::runner::PlanResult;
-use server_controllers::{Moment, Runner};
+use server_controllers::{Controller, Intent, Moment, Plan, Runner};
 
 use super::view;
 
@@ -49,5 +49,26 @@ fn timer_is_counted_until_it_fires() {
         let now = Moment { wall_us: seconds * 1_000_000, steady_us: seconds * 1_000_000 };
         while runner.next(now).is_some() {}
         assert_eq!(runner.depths().iter().map(|depth| depth.timed).sum::<usize>(), timed, "after {seconds} s");
+    }
+}
+
+#[test]
+fn check_at_rest_finds_a_missing_timer() {
+    const DUE_US: i64 = 60_000_000;
+    static WAITS: Controller = Controller::new(
+        "waits",
+        |_, change| vec![change.key.clone()],
+        |_, key, now| Plan {
+            again_at_us: (key.name == "timed").then_some(DUE_US),
+            ..Plan::of((now.wall_us >= DUE_US).then_some(Intent::ProbeStore))
+        },
+    );
+    for (name, missed) in [("timed", 0), ("forgotten", 1)] {
+        let namespace = (format!("core/namespaces/{name}"), json!({"metadata": {"name": name}}));
+        let mut runner = Runner::with_controllers(view(&[namespace]), &[&WAITS]);
+        while runner.is_busy() {
+            assert!(runner.next(Moment::default()).is_none());
+        }
+        assert_eq!(runner.missed_work(Moment::default()).len(), missed, "{name}");
     }
 }

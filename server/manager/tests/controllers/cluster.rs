@@ -1,5 +1,6 @@
 //! A control plane on tokio's paused clock, which moves only when every task waits: a sleep ends when all work is done.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,11 +12,13 @@ use api_rest::outbound::{Dialer, NoNetwork};
 use api_rest::token::{PublicKey, TokenKeys};
 use api_rest::{Api, Config, Identity};
 use raft_state::store::BoxFuture;
-use server_manager::{Options, Runtime, SchedulerOptions};
+use server_manager::{MissedWork, Options, Runtime, SchedulerOptions};
 use tests_solo::{Solo, TestKeyring};
 use tokio::sync::watch;
 
 struct VirtualTime;
+
+thread_local!(static MISSED_WORK: RefCell<Vec<MissedWork>> = const { RefCell::new(Vec::new()) });
 
 fn now_us() -> i64 {
     thread_local!(static START: tokio::time::Instant = tokio::time::Instant::now());
@@ -41,6 +44,10 @@ impl Runtime for VirtualTime {
 
     fn now(&self) -> Instant {
         tokio::time::Instant::now().into_std()
+    }
+
+    fn check_at_rest(&self, find: &dyn Fn() -> Vec<MissedWork>) {
+        MISSED_WORK.with_borrow_mut(|missed| missed.extend(find()));
     }
 }
 
@@ -81,7 +88,11 @@ pub(crate) struct Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        assert!(std::thread::panicking() || panic_boundary::on_this_thread() == 0, "a panic was contained");
+        if !std::thread::panicking() {
+            self.pass(1);
+            assert_eq!(panic_boundary::on_this_thread(), 0, "a panic was contained");
+            assert_eq!(MISSED_WORK.take().first(), None, "a controller lacks a wake-up or a timer");
+        }
     }
 }
 
@@ -210,6 +221,11 @@ impl Cluster {
     #[track_caller]
     pub(crate) fn delete(&self, path: &str) {
         self.call(path, Verb::Delete { uid: None, at: None, grace_period_s: Some(0), propagation: None });
+    }
+
+    #[track_caller]
+    pub(crate) fn delete_with_policy(&self, path: &str, policy: &'static str) {
+        self.call(path, Verb::Delete { uid: None, at: None, grace_period_s: None, propagation: Some(policy) });
     }
 
     pub(crate) fn list(&self, plural: &str) -> Vec<Value> {

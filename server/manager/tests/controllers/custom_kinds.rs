@@ -72,4 +72,16 @@ fn budgets_and_autoscalers_use_a_custom_scale() {
     let target = json!({"apiVersion": "example.com/v1", "kind": "Widget", "name": "root"});
     cluster.create("horizontalpodautoscalers/web", json!({"spec": {"scaleTargetRef": target, "maxReplicas": 2}}));
     assert_eq!(cluster.get("widgets/root")["spec"]["size"], 2);
+    assert_eq!(cluster.get("poddisruptionbudgets/web")["status"]["expectedPods"], 2);
+}
+
+#[test]
+fn held_definition_reports_that_its_objects_are_deleted() {
+    let cluster = cluster_with_widget();
+    cluster.patch(DEFINITION, json!({"metadata": {"finalizers": ["example.com/hold"]}}));
+    cluster.delete(DEFINITION);
+    assert_eq!(cluster.condition(DEFINITION, "Terminating"), "False InstanceDeletionCompleted");
+    let metadata = &cluster.get(DEFINITION)["metadata"];
+    assert_eq!(metadata["finalizers"], json!(["example.com/hold"]));
+    assert_eq!(metadata["deletionGracePeriodSeconds"], Value::Null);
 }

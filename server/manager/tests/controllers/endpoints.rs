@@ -110,3 +110,31 @@ fn order_of_ports_and_addresses_needs_no_write() {
         [&patch["ports"], &patch["endpoints"]]
     );
 }
+
+#[test]
+fn endpoints_of_a_terminating_service_follow_its_pods() {
+    let cluster = cluster_with_pods(&["a", "b"]);
+    cluster.create("services/web", service());
+    cluster.patch("services/web", json!({"metadata": {"finalizers": ["example.com/hold"]}}));
+    cluster.delete("services/web");
+    cluster.delete("pods/web-1");
+    assert_eq!(each(&cluster, "/addresses/0"), ["10.0.0.2"]);
+    assert_eq!(cluster.get("endpoints/web")["subsets"][0]["addresses"][0]["ip"], "10.0.0.2");
+    cluster.delete_with_policy("services/web", "Foreground");
+    assert_eq!(cluster.list("endpointslices").len(), 0);
+}
+
+#[test]
+fn manual_endpoints_wait_for_their_service_and_go_with_it() {
+    let cluster = Cluster::new();
+    for _ in 0..2 {
+        cluster.create(
+            "endpoints/db",
+            json!({"subsets": [{"addresses": [{"ip": "192.0.2.1"}], "ports": [{"port": 80}]}]}),
+        );
+        cluster.create("services/db", json!({"spec": {"ports": [{"port": 80}]}}));
+        assert_eq!(each(&cluster, "/addresses/0"), ["192.0.2.1"]);
+        cluster.delete("services/db");
+        assert_eq!(cluster.names("endpoints"), [""; 0]);
+    }
+}

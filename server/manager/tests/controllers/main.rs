@@ -1,5 +1,6 @@
 //! The manager over the real API and a store of one process, in virtual time. The tests play users, kubelets and drivers.
 
+mod aggregated;
 mod attachments;
 mod certificates;
 mod cluster;
@@ -7,10 +8,12 @@ mod custom_kinds;
 mod devices;
 mod endpoints;
 mod failover;
+mod loops;
 mod network;
 mod nodes;
 mod quotas;
 mod scheduling;
 mod selection;
+mod users;
 mod volumes;
 mod workloads;

@@ -137,3 +137,50 @@ fn a_new_leader_counts_a_toleration_from_the_last_taint() {
     cluster.pass(3);
     assert!(cluster.is_terminating("pods/p"));
 }
+
+#[test]
+fn pods_go_when_their_node_has_been_missing_for_40_seconds() {
+    let cluster = cluster_of(&["a1"]);
+    cluster.add_pod("p", "a1", json!({}));
+    cluster.pass(60);
+    cluster.delete("nodes/a1");
+    cluster.pass(30);
+    cluster.add_node("a1", "a");
+    cluster.delete("nodes/a1");
+    for role in [Role::Follower, Role::Leader] {
+        cluster.set_role(role);
+        cluster.pass(19);
+    }
+    assert_eq!(cluster.names("pods"), ["p"]);
+    cluster.pass(3);
+    assert_eq!(cluster.names("pods"), [""; 0]);
+}
+
+#[test]
+fn pods_stay_ready_when_their_kubelet_reports_not_ready() {
+    let cluster = cluster_of(&["a1"]);
+    cluster.add_pod("p", "a1", json!({}));
+    cluster.start_pod("p", "10.0.0.1");
+    cluster.set_ready("a1", "False");
+    assert_eq!(cluster.condition("pods/p", "Ready"), "True");
+    assert!(cluster.get("nodes/a1")["spec"]["taints"][0]["timeAdded"].is_string());
+    cluster.set_ready("a1", "Unknown");
+    assert_eq!(cluster.condition("pods/p", "Ready"), "False");
+}
+
+#[test]
+fn no_execute_taint_removes_finished_pods() {
+    let cluster = cluster_of(&["a1"]);
+    cluster.add_pod("p", "a1", json!({}));
+    cluster.set_status("pods/p", json!({"phase": "Succeeded"}));
+    cluster.patch("nodes/a1", json!({"spec": {"taints": [{"key": "k", "effect": "NoExecute"}]}}));
+    assert_eq!(cluster.names("pods"), [""; 0]);
+}
+
+#[test]
+fn beta_labels_follow_their_successors() {
+    let cluster = Cluster::new();
+    cluster.create("nodes/a", json!({"metadata": {"labels": {"kubernetes.io/os": "linux"}}}));
+    let expected = json!({"kubernetes.io/os": "linux", "beta.kubernetes.io/os": "linux"});
+    assert_eq!(cluster.get("nodes/a")["metadata"]["labels"], expected);
+}

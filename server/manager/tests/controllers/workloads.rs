@@ -10,11 +10,11 @@ use axum::Router;
 use axum::routing::{get, post};
 use server_manager::SchedulerOptions;
 
-use crate::cluster::{Cluster, with_spec};
+use crate::cluster::{Cluster, Role, with_spec};
 
 const WEB: &str = "deployments/web";
 
-fn workload(mut pod_spec: Value) -> Value {
+pub(crate) fn workload(mut pod_spec: Value) -> Value {
     pod_spec["containers"] = json!([{"name": "main", "image": "web"}]);
     let labels = json!({"app": "web"});
     json!({"spec": {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod_spec}}})
@@ -208,4 +208,155 @@ fn revision_of_kubernetes_1_33_is_no_other_template() {
         assert_eq!(cluster.get(&path)["revision"], 1, "{plural}");
         assert_eq!((cluster.names("controllerrevisions").len(), pods.len()), (2, 1), "{plural}");
     }
+}
+
+fn roll(cluster: &Cluster, path: &str, version: &str) {
+    cluster.patch(path, json!({"spec": {"template": {"metadata": {"labels": {"version": version}}}}}));
+}
+
+/// Reports the pending pods ready since their creation.
+fn start_pending(cluster: &Cluster) {
+    for pod in cluster.list("pods").iter().filter(|pod| pod["status"]["phase"] == "Pending") {
+        let ready =
+            json!({"type": "Ready", "status": "True", "lastTransitionTime": pod["metadata"]["creationTimestamp"]});
+        let path = format!("pods/{}", text(&pod["metadata"], "name"));
+        cluster.set_status(&path, json!({"phase": "Running", "conditions": [ready]}));
+    }
+}
+
+fn nodes_of_terminating_pods(cluster: &Cluster) -> Vec<Value> {
+    let pods = cluster.list("pods").into_iter().filter(|pod| pod["metadata"]["deletionTimestamp"].is_string());
+    pods.map(|pod| pod["spec"]["nodeName"].clone()).collect()
+}
+
+#[test]
+fn surging_daemon_set_goes_on_after_min_ready_seconds() {
+    let cluster = Cluster::new();
+    cluster.add_node("a", "east");
+    let spec =
+        json!({"minReadySeconds": 10, "updateStrategy": {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}});
+    cluster.create("daemonsets/web", with_spec(workload(json!({})), spec));
+    start_pending(&cluster);
+    cluster.pass(20);
+    roll(&cluster, "daemonsets/web", "2");
+    start_pending(&cluster);
+    cluster.pass(8);
+    assert_eq!(nodes_of_terminating_pods(&cluster).len(), 0);
+    cluster.pass(3);
+    assert_eq!(nodes_of_terminating_pods(&cluster), ["a"]);
+}
+
+#[test]
+fn history_is_trimmed_only_when_complete_or_paused() {
+    for pauses in [false, true] {
+        let cluster = Cluster::new();
+        let spec = json!({"revisionHistoryLimit": 1, "strategy": {"type": "Recreate"}});
+        cluster.create(WEB, with_spec(workload(json!({})), spec));
+        ["2", "3", "4"].into_iter().for_each(|version| roll(&cluster, WEB, version));
+        assert_eq!(cluster.list("replicasets").len(), 4);
+        if pauses {
+            cluster.patch(WEB, json!({"spec": {"paused": true}}));
+        } else {
+            start_pending(&cluster);
+        }
+        assert_eq!(cluster.list("replicasets").len(), 2);
+    }
+}
+
+#[test]
+fn rollout_first_removes_the_old_pod_beside_a_new_one() {
+    let cluster = Cluster::new();
+    cluster.add_node("a", "east");
+    cluster.create(WEB, workload(json!({})));
+    cluster.pass(5);
+    cluster.add_node("b", "west");
+    cluster.patch(WEB, json!({"spec": {"replicas": 2}}));
+    start_pending(&cluster);
+    assert!(cluster.list("pods").iter().any(|pod| pod["spec"]["nodeName"] == "b"));
+    cluster.patch(WEB, json!({"spec": {"template": {"spec": {"nodeName": "a"}}}}));
+    start_pending(&cluster);
+    assert_eq!(nodes_of_terminating_pods(&cluster), ["a"]);
+}
+
+#[test]
+fn change_of_strategy_keeps_the_bounds_of_a_replica_set() {
+    let cluster = Cluster::new();
+    cluster.create(WEB, workload(json!({})));
+    cluster.patch(WEB, json!({"spec": {"strategy": {"rollingUpdate": {"maxSurge": 5}}}}));
+    assert_eq!(cluster.list("replicasets")[0]["metadata"]["annotations"]["deployment.kubernetes.io/max-replicas"], "2");
+}
+
+#[test]
+fn workloads_with_the_longest_names_get_pods() {
+    for plural in ["deployments", "replicasets", "daemonsets"] {
+        for name in ["a".repeat(253), format!("{}.{}", "a".repeat(241), "b".repeat(8))] {
+            let cluster = Cluster::new();
+            cluster.add_node("a", "east");
+            cluster.create(&format!("{plural}/{name}"), workload(json!({})));
+            assert_eq!(cluster.list("pods").len(), 1, "{plural}: {:?}", cluster.events("FailedCreate"));
+        }
+    }
+}
+
+#[test]
+fn refused_pods_of_a_job_are_not_active() {
+    let cluster = Cluster::new();
+    cluster.create("resourcequotas/one", json!({"spec": {"hard": {"pods": "1"}}}));
+    let template = &workload(json!({"restartPolicy": "Never"}))["spec"]["template"];
+    cluster.create("jobs/work", json!({"spec": {"parallelism": 3, "template": template}}));
+    assert_eq!(cluster.get("jobs/work")["status"]["active"], 1);
+}
+
+#[test]
+fn indexes_that_a_failed_job_stops_are_not_listed() {
+    let cluster = Cluster::new();
+    let spec = json!({
+        "completionMode": "Indexed", "completions": 4, "parallelism": 4, "backoffLimitPerIndex": 0, "maxFailedIndexes": 0,
+        "template": workload(json!({"restartPolicy": "Never"}))["spec"]["template"],
+    });
+    cluster.create("jobs/work", json!({"spec": spec}));
+    cluster.set_status(&format!("pods/{}", cluster.names("pods")[0]), json!({"phase": "Failed"}));
+    assert_eq!(cluster.condition("jobs/work", "Failed"), "True MaxFailedIndexesExceeded");
+    assert_eq!(cluster.get("jobs/work")["status"]["failedIndexes"], "0");
+}
+
+#[test]
+fn job_that_is_deleted_in_the_foreground_does_not_fail() {
+    let cluster = Cluster::new();
+    cluster.add_node("a", "east");
+    let template = &workload(json!({"restartPolicy": "Never"}))["spec"]["template"];
+    cluster.create("jobs/work", json!({"spec": {"backoffLimit": 0, "template": template}}));
+    cluster.delete_with_policy("jobs/work", "Foreground");
+    assert!(cluster.is_terminating("jobs/work"));
+    assert_eq!(cluster.condition("jobs/work", "FailureTarget"), "");
+}
+
+#[test]
+fn changed_schedule_waits_for_its_next_time() {
+    // The clock starts at a full hour.
+    let cluster = Cluster::new();
+    let template = &workload(json!({"restartPolicy": "Never"}))["spec"]["template"];
+    cluster.create(
+        "cronjobs/c",
+        json!({"spec": {"schedule": "30 * * * *", "jobTemplate": {"spec": {"template": template}}}}),
+    );
+    cluster.pass(120);
+    cluster.patch("cronjobs/c", json!({"spec": {"schedule": "1,3 * * * *"}}));
+    for role in [Role::Follower, Role::Leader] {
+        cluster.set_role(role);
+        cluster.pass(20);
+    }
+    assert_eq!(cluster.list("jobs").len(), 0);
+    cluster.pass(20);
+    assert_eq!(cluster.list("jobs").len(), 1);
+}
+
+#[test]
+fn adoption_keeps_other_owner_references_as_they_are() {
+    let cluster = Cluster::new();
+    cluster.add_pod("p", "", json!({}));
+    let other = json!({"apiVersion": "a.io/v1", "kind": "A", "name": "a", "uid": "a", "controller": false, "blockOwnerDeletion": false});
+    cluster.patch("pods/p", json!({"metadata": {"ownerReferences": [other]}}));
+    cluster.create("replicasets/web", workload(json!({})));
+    assert_eq!(cluster.get("pods/p")["metadata"]["ownerReferences"][1], other);
 }

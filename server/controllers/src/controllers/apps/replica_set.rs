@@ -1,5 +1,6 @@
 //! ReplicaSets: so many pods of a template.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api_json::Value;
@@ -60,7 +61,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 
 /// What is to be done about a set of pods: a ReplicaSet, or a ReplicationController in its place.
 pub(super) fn plan(view: &View, kind: &'static Kind, set: &ReplicaSet, now: &Now) -> Plan {
-    let mut plan = Plan::default();
+    let mut plan = Plan { desired_count: set.replicas, ..Plan::default() };
     let namespace = &set.meta.namespace;
     let selects = |pod: &Pod| set.selector.matches(|label| pod.meta.labels.get(label));
     let mut pods: Vec<&Pod> = Vec::new();
@@ -103,7 +104,7 @@ fn scale(view: &View, kind: &'static Kind, set: &ReplicaSet, pods: &[&Pod], now:
             plan.intents.extend(event("SuccessfulCreate", format!("Created pod: {CREATED_NAME}")));
         }
     } else if count > 0 {
-        rank(view, &mut active);
+        rank(&mut active, &related_pods_by_node(view, kind, set));
         for pod in &active[..count] {
             plan.push(Intent::delete_by_uid(&POD, &pod.meta));
             plan.intents.extend(event("SuccessfulDelete", format!("Deleted pod: {}", pod.meta.name)));
@@ -155,15 +156,20 @@ fn failure_conditions(set: &ReplicaSet, is_scaling: bool, now: &Now) -> Option<L
     }
 }
 
-/// The order in which pods go (`ActivePodsWithRanks`): what does the least first, and where there are most of them.
-fn rank(view: &View, pods: &mut [&Pod]) {
-    let colocated = |pod: &Pod| {
-        let owner = pod.meta.controller().map(|o| o.uid.clone());
-        view.pods
-            .on_node(&pod.node)
-            .filter(|other| other.meta.controller().map(|o| o.uid.clone()) == owner && other.active())
-            .count()
-    };
+/// The active pods on each node of all sets that share this set's controller. A set without one has no related pods.
+fn related_pods_by_node<'a>(view: &'a View, kind: &'static Kind, set: &'a ReplicaSet) -> BTreeMap<&'a str, usize> {
+    let mut counts = BTreeMap::new();
+    let Some(owner) = set.meta.controller() else { return counts };
+    let sets = view.dependents(&owner.uid).filter(|(id, _)| id.kind().is(kind));
+    let sets = sets.filter_map(|(_, key)| view.meta(kind, key)).filter(|meta| meta.is_controlled_by(&owner.uid));
+    for pod in sets.flat_map(|meta| view.pods_of(&meta.uid)).filter(|pod| pod.active()) {
+        *counts.entry(&*pod.node).or_default() += 1;
+    }
+    counts
+}
+
+/// The order in which pods go (`ActivePodsWithRanks`): what does the least first, and where there are most related pods.
+fn rank(pods: &mut [&Pod], related: &BTreeMap<&str, usize>) {
     pods.sort_by_cached_key(|pod| {
         (
             !pod.node.is_empty(),
@@ -174,7 +180,7 @@ fn rank(view: &View, pods: &mut [&Pod]) {
             },
             pod.ready(),
             pod.deletion_cost,
-            std::cmp::Reverse(colocated(pod)),
+            std::cmp::Reverse(related.get(&*pod.node).copied()),
             // Of two that serve, the younger; of two that restart, the one that does so more often.
             std::cmp::Reverse(pod.ready_since_us.unwrap_or(0)),
             std::cmp::Reverse(pod.restarts),

@@ -18,7 +18,8 @@ use crate::intent::difference;
 use crate::objects::{Meta, Object};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("cronjob-controller", wakes, reconcile).of(&CRON_JOB);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("cronjob-controller", wakes, reconcile).of(&CRON_JOB).keeping_timers();
 
 /// The annotation with the scheduled time of a Job.
 const TIME: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
@@ -51,6 +52,27 @@ struct Child<'a> {
     end: Option<&'a JobCondition>,
 }
 
+/// The schedule of a CronJob as this master saw it last.
+struct SeenSchedule {
+    uid: String,
+    /// The schedule and its time zone.
+    text: String,
+    /// When it replaced another, by the wall clock. Its earlier times were not missed.
+    changed_us: Option<i64>,
+}
+
+impl SeenSchedule {
+    fn of(cron_job: Object<'_, CronJob>, now: &Now) -> Self {
+        let text = format!("{} {}", cron_job.spec().schedule(), cron_job.spec().time_zone());
+        let changed_us = match now.recall::<Self>().filter(|last| last.uid == cron_job.meta.uid) {
+            Some(last) if last.text == text => last.changed_us.min(Some(now.wall_us)),
+            Some(_) => Some(now.wall_us),
+            None => None,
+        };
+        Self { uid: cron_job.meta.uid.clone(), text, changed_us }
+    }
+}
+
 /// The reconciliation of a CronJob.
 struct Reconciliation<'a> {
     cron_job: Object<'a, CronJob>,
@@ -68,19 +90,21 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some(cron_job) = view.find::<CronJob>(key) else { return Plan::default() };
     let (active, last_us) = (cron_job.status().active().to_vec(), cron_job.status().last_schedule_time().us());
     let mut sync = Reconciliation { cron_job, now, active, last_us, plan: Plan::default(), reported: Vec::new() };
+    let schedule = SeenSchedule::of(cron_job, now);
     let jobs = sync.jobs(view);
     let (success, events) = sync.update_active(&jobs);
     // Record the state of the Jobs before any of them is deleted.
     if !sync.write_status(success, events) {
         sync.delete_history(&jobs);
         if !cron_job.meta.deleting {
-            sync.start(view, &jobs);
+            sync.start(view, &jobs, schedule.changed_us);
         }
         sync.write_status(None, Vec::new());
     }
     if let Some(why) = now.refused("create") {
         sync.plan.intents.insert(0, cron_job.warning("FailedCreate", format!("Error creating job: {why}")));
     }
+    sync.plan.remember(schedule);
     sync.plan.observation = Some(now.observe(sync.reported.join("\n")));
     sync.plan
 }
@@ -209,7 +233,7 @@ impl<'a> Reconciliation<'a> {
     }
 
     /// Creates the Job for the last scheduled time, if there is none.
-    fn start(&mut self, view: &View, jobs: &[Child<'_>]) {
+    fn start(&mut self, view: &View, jobs: &[Child<'_>], changed_us: Option<i64>) {
         let (spec, now_us) = (self.cron_job.body.spec(), self.now.wall_us);
         let zone = spec.text(CronJobSpec::TIME_ZONE).map_or(Some(Zone::UTC), Zone::named);
         let Some(zone) = zone else {
@@ -228,7 +252,7 @@ impl<'a> Reconciliation<'a> {
                 return self.warn("UnparseableSchedule", message, 0);
             }
         };
-        let since_us = self.last_us.unwrap_or(self.cron_job.meta.created_us);
+        let since_us = self.last_us.max(changed_us).unwrap_or(self.cron_job.meta.created_us);
         let Some(first_us) = schedule.next_us(since_us, &zone) else {
             let why = "time difference between two schedules is less than 1 second";
             let message = format!("invalid schedule: {written} : {why}");

@@ -28,8 +28,16 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         .meta(&CUSTOM_RESOURCE_DEFINITION, key)
         .filter(|meta| meta.deleting && meta.has_finalizer(CLEANUP_FINALIZER));
     let Some((meta, crd)) = meta.zip(view.definitions.get(&key.name)) else { return Plan::default() };
-    let Some(kind) = crd.storage_kind().filter(|kind| view.entries(kind, "").next().is_some()) else {
-        return Plan::of([Intent::remove_finalizer(&CUSTOM_RESOURCE_DEFINITION, meta, CLEANUP_FINALIZER)]);
+    let mut status = StatusPatch::new(crd, now);
+    let has_reason = |reason: &str| crd.conditions().iter().any(|condition| condition.reason == reason);
+    // Watchers see the deletion in progress even if there are no objects.
+    let is_pending = has_reason("InstanceDeletionPending");
+    let Some(kind) = crd.storage_kind().filter(|kind| is_pending || view.entries(kind, "").next().is_some()) else {
+        if meta.finalizers.len() > 1 {
+            status.set_condition("Terminating", false, "InstanceDeletionCompleted", "removed all instances");
+        }
+        let release = || Intent::remove_finalizer(&CUSTOM_RESOURCE_DEFINITION, meta, CLEANUP_FINALIZER);
+        return Plan::of([status.intent(view).unwrap_or_else(release)]);
     };
     let live =
         view.entries(kind, "").filter(|(key, _)| view.look_up(id_of(kind), key).is_none_or(|meta| !meta.deleting));
@@ -37,10 +45,9 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         target: Target::of(kind, &key.namespace, &key.name),
         deletion: Deletion::default(),
     };
-    let mut status = StatusPatch::new(crd, now);
     match now.refused("delete") {
         // The message names one of many objects. A new one each time would wake this key without its backoff.
-        Some(_) if crd.conditions().iter().any(|condition| condition.reason == "InstanceDeletionFailed") => {}
+        Some(_) if has_reason("InstanceDeletionFailed") => {}
         Some(why) => status.set_condition(
             "Terminating",
             true,

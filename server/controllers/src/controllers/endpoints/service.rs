@@ -87,12 +87,12 @@ fn reconcile_endpoints(view: &View, key: &Key, now: &Now) -> Plan {
 
 fn plan_output(view: &View, key: &Key, now: &Now, output: Output) -> Plan {
     let Some(service) = view.find::<Service>(key) else {
-        return Plan::of(subsets::delete_stale(view, key).filter(|_| output != Output::Slices));
+        return if output == Output::Slices { Plan::default() } else { subsets::delete_stale(view, key, now) };
     };
-    let Some(label) = label(&key.namespace, &service) else { return Plan::default() };
-    if service.spec().type_() == Some(ServiceType::ExternalName) || service.meta.deleting {
-        return Plan::default();
-    }
+    let label = match label(&key.namespace, &service) {
+        Some(label) if service.spec().type_() != Some(ServiceType::ExternalName) => label,
+        _ => return subsets::remember_manual(view, key),
+    };
     let selector = selector(&service);
     let pods = view.pods_by(Index::PodsOfLabel(label)).filter(|pod| !pod.finished() && selects(&selector, pod));
     let pods: Vec<&Pod> = pods.map(|pod| &**pod).collect();
@@ -114,6 +114,9 @@ fn plan_output(view: &View, key: &Key, now: &Now, output: Output) -> Plan {
         plan.push(service.warning("FailedToUpdateEndpointSlices", message));
     }
     slices::reconcile(view, service, &families, &mut plan);
+    // The garbage collector would delete a new slice of a Service that is deleted in the foreground.
+    plan.drop_creations(|_| service.meta.deleting);
+    plan.desired_count = i64::try_from(pods.len()).unwrap_or(i64::MAX);
     plan.intents.extend(endpoints);
     plan
 }

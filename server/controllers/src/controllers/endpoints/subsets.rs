@@ -10,7 +10,7 @@ use super::backends::{self, Backend};
 use super::unordered::same_by;
 use crate::intent::difference;
 use crate::objects::Object;
-use crate::{Intent, Key, View};
+use crate::{Intent, Key, Now, Plan, View};
 
 /// The most addresses in one object, as in Kubernetes.
 const ADDRESSES_MAX: usize = 1000;
@@ -19,11 +19,27 @@ const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 const MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
 const MANAGER: &str = "endpoint-controller";
 
-/// Deletes the Endpoints that were written for a Service that is gone.
-pub(super) fn delete_stale(view: &View, key: &Key) -> Option<Intent> {
-    let meta =
-        view.meta(&ENDPOINTS, key).filter(|meta| meta.labels.get(MANAGED_BY) == Some(MANAGER) && !meta.deleting)?;
-    Some(Intent::delete(&ENDPOINTS, meta))
+/// The UID of Endpoints that a user wrote for a Service. They go with it, unlike those whose Service is yet to be created.
+struct ManualEndpoints(String);
+
+/// The plan for a Service that selects no pods.
+pub(super) fn remember_manual(view: &View, key: &Key) -> Plan {
+    let mut plan = Plan::default();
+    if let Some(meta) = view.meta(&ENDPOINTS, key) {
+        plan.remember(ManualEndpoints(meta.uid.clone()));
+    }
+    plan
+}
+
+/// Deletes the Endpoints of a Service that is gone.
+pub(super) fn delete_stale(view: &View, key: &Key, now: &Now) -> Plan {
+    let Some(meta) = view.meta(&ENDPOINTS, key).filter(|meta| !meta.deleting) else { return Plan::default() };
+    let had_service = meta.labels.get(MANAGED_BY) == Some(MANAGER)
+        || now.recall().is_some_and(|ManualEndpoints(uid)| *uid == meta.uid);
+    if !had_service {
+        return Plan::default();
+    }
+    Plan { memory: now.memory.clone(), ..Plan::of([Intent::delete(&ENDPOINTS, meta)]) }
 }
 
 /// The write that the Endpoints of a Service need.

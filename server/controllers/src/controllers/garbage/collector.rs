@@ -8,7 +8,8 @@ use api_types::meta::ObjectMeta;
 use api_types::typed;
 use planted_bugs::planted;
 
-use crate::objects::{FOREGROUND, Meta, ORPHAN};
+use crate::controllers::aggregated::Listing;
+use crate::objects::{FOREGROUND, Meta, ORPHAN, Owner};
 use crate::view::{ObjectRef, OwnerLookup};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
@@ -16,6 +17,8 @@ pub(crate) static CONTROLLER: Controller = Controller::new("generic-garbage-coll
 
 /// How often an object is looked at whose owner is of an unknown kind: its definition may be created later.
 const UNKNOWN_OWNER_RETRY_US: i64 = 30_000_000;
+/// How often an owner looks whether its dependents in aggregated APIs are gone. Each look lists its namespace there.
+const AGGREGATED_RETRY_US: i64 = 5_000_000;
 
 /// A key for objects of all kinds: its name is the storage key.
 pub(crate) fn encode(kind: &Kind, key: &Key) -> Key {
@@ -43,8 +46,8 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         keys.extend(view.dependents(&meta.uid).map(|(id, key)| encode(id.kind(), key)));
     }
     // An owner may have waited for this one alone.
-    for owner in old.into_iter().flat_map(|old| &*old.owners).filter(|owner| owner.blocks) {
-        if !new.is_some_and(|new| blocks(new, &owner.uid))
+    for owner in old.into_iter().flat_map(|old| &*old.owners).filter(|owner| owner.blocks == Some(true)) {
+        if !new.is_some_and(|new| new.blocks(&owner.uid))
             && let OwnerLookup::Alive((id, key), meta) = view.owner(&change.key.namespace, owner)
             && meta.waits_for_dependents()
         {
@@ -59,37 +62,91 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some((kind, key)) = decode(view, key) else { return plan };
     let Some(meta) = view.meta(kind, &key) else { return plan };
     if meta.deleting {
-        release(view, kind, meta, &mut plan);
-    } else if !meta.owners.is_empty() {
-        collect(view, kind, meta, now, &mut plan);
+        if release_stored(view, meta, &mut plan)
+            && let Some(listing) = Listing::fetch(view, &meta.namespace, now, &mut plan)
+        {
+            match release_aggregated(&listing, meta, &mut plan) {
+                Some(patch) => plan.push(Intent::merge_metadata(kind, meta, patch)),
+                None => plan.again_at(now.wall_us + AGGREGATED_RETRY_US),
+            }
+        }
+        return plan;
     }
+    let states: Vec<_> = meta.owners.iter().map(|owner| OwnerState::stored(view, meta, owner)).collect();
+    if states.contains(&OwnerState::Unknown) {
+        plan.again_at(now.wall_us + UNKNOWN_OWNER_RETRY_US);
+    }
+    let action = collect(meta, &states, || view.dependents(&meta.uid).next().is_some());
+    plan.intents.extend(action.map(|action| action.on_stored(kind, meta)));
     plan
 }
 
-/// Deletes an object of which no owner is left. One that has another living owner forgets those that are gone, and those that
-/// wait for their dependents: they would wait for ever.
-fn collect(view: &View, kind: &'static Kind, meta: &Meta, now: &Now, plan: &mut Plan) {
-    let (mut lost, mut is_waited_for) = (Vec::new(), false);
-    for owner in &*meta.owners {
-        match view.owner(&meta.namespace, owner) {
-            OwnerLookup::Alive(_, found) if found.waits_for_dependents() => {
-                is_waited_for = true;
-                lost.push(owner);
+/// What is known of an owner.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OwnerState {
+    Alive,
+    /// It is deleted in the foreground.
+    Waiting,
+    Gone,
+    Unknown,
+}
+
+impl OwnerState {
+    pub(super) fn of(owner: &Meta) -> Self {
+        if owner.waits_for_dependents() { Self::Waiting } else { Self::Alive }
+    }
+
+    /// The state of an owner according to the view.
+    pub(super) fn stored(view: &View, dependent: &Meta, owner: &Owner) -> Self {
+        match view.owner(&dependent.namespace, owner) {
+            OwnerLookup::Alive(_, found) => Self::of(&found),
+            OwnerLookup::Gone => Self::Gone,
+            OwnerLookup::Unknown => Self::Unknown,
+        }
+    }
+}
+
+/// What happens to a dependent.
+pub(super) enum Action {
+    /// A merge patch of its metadata.
+    Patch(ObjectMeta),
+    /// A deletion with this propagation policy.
+    Delete(&'static str),
+}
+
+impl Action {
+    pub(super) fn on_stored(self, kind: &'static Kind, meta: &Meta) -> Intent {
+        match self {
+            Self::Patch(patch) => Intent::merge_metadata(kind, meta, patch),
+            Self::Delete(propagation) => {
+                // At this revision: somebody may be giving it another owner, or none at all.
+                let deletion = Deletion {
+                    uid: Some(meta.uid.clone()),
+                    at: Some(meta.revision),
+                    propagation: Some(propagation),
+                    grace_period_s: None,
+                };
+                Intent::Delete { target: Target::of(kind, &meta.namespace, &meta.name), deletion }
             }
-            OwnerLookup::Alive(..) => {}
-            OwnerLookup::Gone => lost.push(owner),
-            OwnerLookup::Unknown => return plan.again_at(now.wall_us + UNKNOWN_OWNER_RETRY_US),
         }
     }
-    if lost.len() < meta.owners.len() && !planted!(LivingOwnerForgotten) {
-        if !lost.is_empty() {
-            let left = meta.references_except(|owner| lost.contains(&owner));
-            plan.push(Intent::merge_metadata(kind, meta, typed!(ObjectMeta { uid: meta.uid, owner_references: left })));
-        }
-        return;
+}
+
+/// Deletes an object of which no owner is left. One that has another living owner forgets those that are gone, and those that
+/// wait for their dependents: they would wait for ever. `states` has an entry for each owner.
+pub(super) fn collect(meta: &Meta, states: &[OwnerState], has_dependents: impl FnOnce() -> bool) -> Option<Action> {
+    if states.is_empty() || states.contains(&OwnerState::Unknown) {
+        return None;
     }
-    let has_dependents = || view.dependents(&meta.uid).next().is_some();
-    let propagation = if is_waited_for && has_dependents() {
+    if states.contains(&OwnerState::Alive) && !planted!(LivingOwnerForgotten) {
+        if states.iter().all(|state| *state == OwnerState::Alive) {
+            return None;
+        }
+        let living = meta.owners.iter().zip(states).filter(|(_, state)| **state == OwnerState::Alive);
+        let left: Vec<_> = living.map(|(owner, _)| owner.reference()).collect();
+        return Some(Action::Patch(typed!(ObjectMeta { uid: meta.uid, owner_references: left })));
+    }
+    Some(Action::Delete(if states.contains(&OwnerState::Waiting) && has_dependents() {
         "Foreground"
     } else if meta.has_finalizer(ORPHAN) {
         // What was asked for in advance holds.
@@ -98,46 +155,48 @@ fn collect(view: &View, kind: &'static Kind, meta: &Meta, now: &Now, plan: &mut 
         "Foreground"
     } else {
         "Background"
-    };
-    // At this revision: somebody may be giving it another owner, or none at all.
-    let deletion = Deletion {
-        uid: Some(meta.uid.clone()),
-        at: Some(meta.revision),
-        propagation: Some(propagation),
-        grace_period_s: None,
-    };
-    plan.push(Intent::Delete { target: Target::of(kind, &meta.namespace, &meta.name), deletion });
+    }))
 }
 
-/// Takes a finalizer of the garbage collector off an object that is being deleted, once what it stands for is done.
-fn release(view: &View, kind: &'static Kind, meta: &Meta, plan: &mut Plan) {
-    let done = if meta.has_finalizer(ORPHAN) {
-        for (id, key) in view.dependents(&meta.uid) {
-            let Some(dependent) = view.meta(id.kind(), key) else { continue };
-            let left = dependent.references_except(|owner| owner.uid == meta.uid);
-            let patch = typed!(ObjectMeta { uid: dependent.uid, owner_references: left });
-            plan.push(Intent::merge_metadata(id.kind(), dependent, patch));
-        }
-        plan.intents.is_empty().then_some(ORPHAN)
-    } else {
-        let is_held = || view.dependents(&meta.uid).any(|dependent| holds(view, dependent, &meta.uid));
-        (meta.has_finalizer(FOREGROUND) && !is_held()).then_some(FOREGROUND)
-    };
-    if let Some(done) = done {
-        let left: Vec<&String> = meta.finalizers.iter().filter(|name| *name != done).collect();
-        plan.push(Intent::merge_metadata(kind, meta, typed!(ObjectMeta { uid: meta.uid, finalizers: left })));
+/// Orphans the stored dependents of a deleted owner, or waits for them. Returns whether a finalizer of the garbage collector
+/// is left that they no longer need.
+pub(super) fn release_stored(view: &View, owner: &Meta, plan: &mut Plan) -> bool {
+    let mut dependents = view.dependents(&owner.uid);
+    if !owner.has_finalizer(ORPHAN) {
+        return owner.has_finalizer(FOREGROUND) && !dependents.any(|dependent| holds(view, dependent, &owner.uid));
     }
+    let planned = plan.intents.len();
+    for (id, key) in dependents {
+        let Some(dependent) = view.meta(id.kind(), key) else { continue };
+        plan.push(Intent::merge_metadata(id.kind(), dependent, without_owner(dependent, &owner.uid)));
+    }
+    plan.intents.len() == planned
 }
 
-/// Whether an object names an owner whose deletion it blocks.
-fn blocks(meta: &Meta, uid: &str) -> bool {
-    meta.owners.iter().any(|owner| owner.blocks && owner.uid == uid)
+/// The same for dependents in aggregated APIs. When they are done, returns the patch that removes the owner's finalizer.
+pub(super) fn release_aggregated(listing: &Listing, owner: &Meta, plan: &mut Plan) -> Option<ObjectMeta> {
+    let mut dependents = listing.dependents(&owner.uid).peekable();
+    let (finalizer, is_held) = if owner.has_finalizer(ORPHAN) {
+        // A dependent in an API that is down would later be collected, although the user asked to keep it.
+        let is_held = dependents.peek().is_some() || !listing.failures.is_empty();
+        plan.intents.extend(dependents.map(|object| object.merge_metadata(without_owner(&object.meta, &owner.uid))));
+        (ORPHAN, is_held)
+    } else {
+        (FOREGROUND, dependents.any(|object| object.meta.blocks(&owner.uid)))
+    };
+    let left: Vec<&String> = owner.finalizers.iter().filter(|name| *name != finalizer).collect();
+    (!is_held).then(|| typed!(ObjectMeta { uid: owner.uid, finalizers: left }))
+}
+
+fn without_owner(dependent: &Meta, uid: &str) -> ObjectMeta {
+    let left = dependent.references_except(|owner| owner.uid == uid);
+    typed!(ObjectMeta { uid: dependent.uid, owner_references: left })
 }
 
 /// Whether an owner has to wait for a dependent. It has not when the dependent itself waits for that owner: in such a circle
 /// nobody would ever go.
 fn holds(view: &View, (id, key): &ObjectRef, uid: &str) -> bool {
-    view.meta(id.kind(), key).is_some_and(|meta| blocks(meta, uid) && !waits_for(view, meta, uid))
+    view.meta(id.kind(), key).is_some_and(|meta| meta.blocks(uid) && !waits_for(view, meta, uid))
 }
 
 /// Whether an object that is deleted in the foreground waits for another, itself or by those that it waits for.
@@ -149,7 +208,7 @@ fn waits_for(view: &View, meta: &Meta, uid: &str) -> bool {
             continue;
         }
         let dependents = view.dependents(&meta.uid).filter_map(|(id, key)| view.meta(id.kind(), key));
-        for dependent in dependents.filter(|dependent| blocks(dependent, &meta.uid)) {
+        for dependent in dependents.filter(|dependent| dependent.blocks(&meta.uid)) {
             if dependent.uid == uid {
                 return true;
             }

@@ -8,6 +8,7 @@ use api_types::{ConditionStatus, ListOf, time, typed};
 use serde::Deserialize;
 
 use crate::View;
+use crate::controllers::aggregated::Listing;
 use crate::view::KindId;
 
 /// What is read of an object that is left.
@@ -33,7 +34,13 @@ struct Remainder {
 }
 
 /// The conditions that a namespace is to have: all that it has of other types, and the five of its deletion.
-pub(super) fn conditions(view: &View, name: &str, namespace: &Namespace, now_us: i64) -> ListOf<NamespaceCondition> {
+pub(super) fn conditions(
+    view: &View,
+    name: &str,
+    namespace: &Namespace,
+    aggregated: &Listing,
+    now_us: i64,
+) -> ListOf<NamespaceCondition> {
     let mut kinds: BTreeMap<KindId, Remainder> = BTreeMap::new();
     let mut finalizers: BTreeMap<String, usize> = BTreeMap::new();
     for ((id, _), entry) in view.in_namespace(name) {
@@ -47,6 +54,9 @@ pub(super) fn conditions(view: &View, name: &str, namespace: &Namespace, now_us:
             *finalizers.entry(finalizer).or_default() += 1;
         }
     }
+    for finalizer in aggregated.objects().flat_map(|object| &object.meta.finalizers) {
+        *finalizers.entry(finalizer.clone()).or_default() += 1;
+    }
     // A finalizer is a reason to be late.
     let overdue = kinds.iter().filter(|(_, left)| left.finalizers == 0 && left.overdue > 0);
     let failures = overdue.map(|(id, _)| {
@@ -57,6 +67,11 @@ pub(super) fn conditions(view: &View, name: &str, namespace: &Namespace, now_us:
         let Kind { plural, group, .. } = id.kind();
         format!("{plural}.{group} has {} resource instances", left.objects)
     });
+    let remote = aggregated.resources.iter().filter(|(_, objects)| !objects.is_empty());
+    let resources =
+        resources.chain(remote.map(|(name, objects)| format!("{name} has {} resource instances", objects.len())));
+    let unlisted = &aggregated.failures;
+    let undiscovered = format!("Discovery failed for some groups, {} failing: {}", unlisted.len(), unlisted.join(", "));
     let holding = finalizers.iter().map(|(finalizer, count)| format!("{finalizer} in {count} resource instances"));
     let (failures, resources, holding) = (sorted(failures), sorted(resources), sorted(holding));
     let failed = format!("Failed to delete all resource types, {} remaining: {}", failures.len(), failures.join(", "));
@@ -64,7 +79,11 @@ pub(super) fn conditions(view: &View, name: &str, namespace: &Namespace, now_us:
     let held = format!("Some content in the namespace has finalizers remaining: {}", holding.join(", "));
     let mut all = namespace.status().conditions().clone();
     for (kind, trouble, (reason, message)) in [
-        ("NamespaceDeletionDiscoveryFailure", None, ("ResourcesDiscovered", "All resources successfully discovered")),
+        (
+            "NamespaceDeletionDiscoveryFailure",
+            (!unlisted.is_empty()).then_some(("DiscoveryFailed", &*undiscovered)),
+            ("ResourcesDiscovered", "All resources successfully discovered"),
+        ),
         (
             "NamespaceDeletionGroupVersionParsingFailure",
             None,

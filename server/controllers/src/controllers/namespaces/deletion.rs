@@ -1,5 +1,7 @@
 //! A namespace that is being deleted loses its content, then itself. While it waits, its conditions say what for.
 
+use std::sync::Arc;
+
 use api_kinds::core::event::EVENT;
 use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::pod::POD;
@@ -7,6 +9,7 @@ use api_types::core::Namespace;
 use api_types::{View as _, typed};
 
 use super::conditions::conditions;
+use crate::controllers::aggregated::Listing;
 use crate::objects::Meta;
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
@@ -18,6 +21,9 @@ const DELETES_MAX: usize = 500;
 /// Between two looks at all that is left, once all of it is being deleted: whatever goes wakes the namespace, and there may
 /// be very much.
 const LOOK_EVERY_US: i64 = 1_000_000;
+
+/// Between two lists of what is left in aggregated APIs, each of which takes a request for every resource.
+const AGGREGATED_EVERY_US: i64 = 3_000_000;
 
 /// What this controller takes off the finalizers of a namespace's spec.
 const FINALIZER: &str = "kubernetes";
@@ -32,12 +38,14 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
     let Some(namespace) = view.body::<Namespace>(key).filter(|_| view.is_terminating(&key.name)) else { return plan };
-    if view.is_empty_namespace(&key.name) {
+    // Pods go first: until they have ended they may need the rest, policies and secrets above all.
+    let has_pods = view.pods.in_namespace(&key.name).next().is_some();
+    let aggregated = if has_pods { Some(Arc::default()) } else { delete_aggregated(view, namespace, now, &mut plan) };
+    let Some(aggregated) = aggregated else { return Plan { observation: now.last.clone(), ..plan } };
+    if !has_pods && is_done(&aggregated) && view.is_empty_namespace(&key.name) {
         finish(view, key, namespace, now, &mut plan);
         return plan;
     }
-    // Pods go first: until they have ended they may need the rest, policies and secrets above all.
-    let has_pods = view.pods.in_namespace(&key.name).next().is_some();
     let stage = if has_pods { "pods are deleted" } else { "everything is deleted" };
     let waiting = now.last.as_ref().filter(|last| last.what == stage);
     if let Some((last, look_at)) = waiting.and_then(|last| Some((last, now.until(last, LOOK_EVERY_US)?))) {
@@ -61,18 +69,51 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
             continue;
         }
         plan.push(delete(Target::of(id.kind(), &content.namespace, &content.name), Some(meta.uid)));
-        if plan.intents.len() == DELETES_MAX {
+        if plan.intents.len() >= DELETES_MAX {
             break;
         }
     }
     let mut observation = now.observe(if plan.intents.is_empty() { stage } else { "deleting" }.to_owned());
     if now.until(&observation, LOOK_EVERY_US).is_none() {
-        report(view, key, namespace, now, &mut plan);
+        report(view, key, namespace, &aggregated, now, &mut plan);
         observation.since_us = now.steady_us;
     }
     plan.again_at(now.wall_us.saturating_add(LOOK_EVERY_US));
     plan.observation = Some(observation);
     plan
+}
+
+/// The last list of a namespace's objects in aggregated APIs.
+struct LastListing {
+    namespace_uid: String,
+    listing: Arc<Listing>,
+    /// By the steady clock.
+    at_us: i64,
+}
+
+fn is_done(listing: &Listing) -> bool {
+    listing.failures.is_empty() && listing.objects().next().is_none()
+}
+
+/// Deletes a namespace's objects in aggregated APIs. Returns what was left at the last look; `None` while they are being listed.
+fn delete_aggregated(view: &View, namespace: &Namespace, now: &Now, plan: &mut Plan) -> Option<Arc<Listing>> {
+    let metadata = namespace.metadata();
+    if let Some(last) = now.recall::<LastListing>()
+        && last.namespace_uid == metadata.uid()
+        && (is_done(&last.listing) || now.steady_us < last.at_us + AGGREGATED_EVERY_US)
+    {
+        plan.memory.clone_from(&now.memory);
+        return Some(last.listing.clone());
+    }
+    let listing = Arc::new(Listing::fetch(view, metadata.name(), now, plan)?);
+    let live = listing.objects().filter(|object| !object.meta.deleting || object.meta.awaits_collector());
+    plan.intents.extend(live.take(DELETES_MAX).map(|object| object.delete("Background")));
+    plan.remember(LastListing {
+        namespace_uid: metadata.uid().to_owned(),
+        listing: listing.clone(),
+        at_us: now.steady_us,
+    });
+    Some(listing)
 }
 
 fn delete(target: Target, uid: Option<String>) -> Intent {
@@ -85,7 +126,7 @@ fn finish(view: &View, key: &Key, namespace: &Namespace, now: &Now, plan: &mut P
     let others: Vec<String> = finalizers.iter().filter(|name| *name != FINALIZER).map(str::to_owned).collect();
     let is_held = !others.is_empty() || view.meta(&NAMESPACE, key).is_some_and(|meta| !meta.finalizers.is_empty());
     if is_held {
-        report(view, key, namespace, now, plan);
+        report(view, key, namespace, &Listing::default(), now, plan);
     }
     if others.len() < finalizers.len() {
         plan.push(Intent::Finalize { target: Target::of(&NAMESPACE, "", &key.name), finalizers: others });
@@ -93,8 +134,8 @@ fn finish(view: &View, key: &Key, namespace: &Namespace, now: &Now, plan: &mut P
 }
 
 /// Says in the namespace's status what it waits for, if that is new.
-fn report(view: &View, key: &Key, namespace: &Namespace, now: &Now, plan: &mut Plan) {
-    let all = conditions(view, &key.name, namespace, now.wall_us);
+fn report(view: &View, key: &Key, namespace: &Namespace, aggregated: &Listing, now: &Now, plan: &mut Plan) {
+    let all = conditions(view, &key.name, namespace, aggregated, now.wall_us);
     if *namespace.status().conditions() != all {
         plan.push(Intent::PatchStatus {
             target: Target::of(&NAMESPACE, "", &key.name),

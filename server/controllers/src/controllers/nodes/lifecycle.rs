@@ -6,7 +6,7 @@ use api_kinds::core::node::NODE;
 use api_kinds::pod::POD;
 use api_types::coordination::Lease;
 use api_types::core::{Node, NodeCondition, NodeStatus, PodCondition};
-use api_types::{AnyCondition, ConditionStatus, ListOf, fill, typed};
+use api_types::{AnyCondition, ConditionStatus, ListOf, MapOf, fill, typed};
 
 use super::taints;
 use crate::controllers::pod_disruption::set_condition;
@@ -17,9 +17,9 @@ use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 pub(crate) static CONTROLLER: Controller =
     Controller::new("node-lifecycle-controller", wakes, reconcile).of(&NODE).keeping_timers();
 
-/// Takes the pods of a node that is not ready out of their Services.
+/// Takes the pods of a silent node out of their Services. A kubelet that reports `Ready=False` still reports its pods itself.
 pub(crate) static POD_READINESS: Controller =
-    Controller::new("node-controller", pods_of_unready_node, mark_unready).of(&POD);
+    Controller::new("node-controller", pods_of_silent_node, mark_unready).of(&POD).edge_triggered();
 
 pub(super) const LEASE_NAMESPACE: &str = "kube-node-lease";
 
@@ -43,7 +43,7 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
     let Some(node) = view.find::<Node>(key) else { return plan };
-    if node.readiness() != Some(ConditionStatus::Unknown) && is_silent(view, node, now, &mut plan) {
+    if !is_unknown(&node) && is_silent(view, node, now, &mut plan) {
         plan.push(node.patch_status(typed!(NodeStatus { conditions: unknown_conditions(&node, now.wall_us) })));
         plan.push(node.normal("NodeNotReady", format!("Node {} status is now: NodeNotReady", key.name)));
         return plan;
@@ -53,8 +53,25 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let wanted = taints::wanted(&node, current.iter().any(taints::is_eviction), now.wall_us);
     if wanted != current {
         plan.push(node.patch(typed!(Node { spec: { taints: Some(wanted).filter(|wanted| !wanted.is_empty()) } })));
+    } else {
+        plan.intents.extend(update_beta_labels(node));
     }
     plan
+}
+
+/// Keeps the deprecated labels, which old manifests select by, equal to their successors.
+fn update_beta_labels(node: Object<'_, Node>) -> Option<Intent> {
+    let mut labels = MapOf::<String>::default();
+    for (beta, stable) in
+        [("beta.kubernetes.io/os", "kubernetes.io/os"), ("beta.kubernetes.io/arch", "kubernetes.io/arch")]
+    {
+        if let Some(value) = node.meta.labels.get(stable)
+            && node.meta.labels.get(beta) != Some(value)
+        {
+            labels.insert(beta, value);
+        }
+    }
+    (!labels.is_empty()).then(|| node.patch(typed!(Node { metadata: { labels } })))
 }
 
 /// Whether a node has given no sign of life for the grace period. A status that was written for a node without an agent, and so
@@ -113,9 +130,13 @@ pub fn unknown_conditions(node: &Node, now_us: i64) -> ListOf<NodeCondition> {
     all
 }
 
+fn is_unknown(node: &Node) -> bool {
+    node.readiness() == Some(ConditionStatus::Unknown)
+}
+
 /// Only when the node's readiness changes: a kubelet that reports a pod ready after that knows better.
-fn pods_of_unready_node(view: &View, change: &Change) -> Vec<Key> {
-    if !change.differs(Node::readiness) || !change.both_of().any(Node::is_unready) {
+fn pods_of_silent_node(view: &View, change: &Change) -> Vec<Key> {
+    if !change.differs(Node::readiness) || !change.both_of().any(is_unknown) {
         return Vec::new();
     }
     view.pods.on_node(&change.key.name).map(|pod| pod.meta.key()).collect()
@@ -123,7 +144,7 @@ fn pods_of_unready_node(view: &View, change: &Change) -> Vec<Key> {
 
 fn mark_unready(view: &View, key: &Key, now: &Now) -> Plan {
     let Some(pod) = view.pods.get(key).filter(|pod| pod.ready_since_us.is_some()) else { return Plan::default() };
-    if !view.find_named::<Node>(&pod.node).is_some_and(|node| node.is_unready()) {
+    if !view.find_named::<Node>(&pod.node).is_some_and(|node| is_unknown(&node)) {
         return Plan::default();
     }
     Plan::of([

@@ -9,7 +9,8 @@ use crate::controllers::pod_disruption;
 use crate::objects::{NodeExt, Pod};
 use crate::{Change, Controller, Deletion, Index, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("pod-garbage-collector", wakes, reconcile).of(&POD);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("pod-garbage-collector", wakes, reconcile).of(&POD).keeping_timers();
 
 /// Deletes the oldest finished pods. One key stands for the whole cluster.
 pub(crate) static FINISHED: Controller = Controller::new(
@@ -18,22 +19,28 @@ pub(crate) static FINISHED: Controller = Controller::new(
     trim_finished,
 );
 
-/// A node that registers late finds its pods still there.
+/// How long a Node must be missing, as in Kubernetes: one that registers late or again finds its pods still there.
 const QUARANTINE_US: i64 = 40_000_000;
+/// The request that deletes a pod at once marks it, then removes it. It gets this long before its master is presumed dead.
+const REMOVAL_US: i64 = 5_000_000;
 /// The most finished pods that are kept (`--terminated-pod-gc-threshold`).
 const FINISHED_MAX: usize = 12_500;
 /// How long too many finished pods gather before they are sorted (`gcCheckPeriod`).
 const TRIM_PERIOD_US: i64 = 20_000_000;
 
 /// Why no kubelet will report the end of a pod.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Abandoned {
+    RemovalInterrupted,
     NeverBound,
     NodeGone,
     NodeOutOfService,
 }
 
 fn abandoned(view: &View, pod: &Pod) -> Option<Abandoned> {
+    if pod.meta.deleting && pod.is_force_deleted && pod.meta.finalizers.is_empty() {
+        return Some(Abandoned::RemovalInterrupted);
+    }
     if pod.node.is_empty() {
         return pod.meta.deleting.then_some(Abandoned::NeverBound);
     }
@@ -46,19 +53,29 @@ fn abandoned(view: &View, pod: &Pod) -> Option<Abandoned> {
 }
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
-    if change.is(&NODE) && (change.new.is_none() || change.both_of().any(Node::is_out_of_service)) {
+    if change.is(&NODE)
+        && (change.old.is_none() || change.new.is_none() || change.both_of().any(Node::is_out_of_service))
+    {
         return view.pods.on_node(&change.key.name).map(|pod| pod.meta.key()).collect();
     }
-    change.new_pod().and_then(|pod| abandoned(view, pod)).map(|_| change.key.clone()).into_iter().collect()
+    change.both_pods().last().and_then(|pod| abandoned(view, pod)).map(|_| change.key.clone()).into_iter().collect()
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some(pod) = view.pods.get(key) else { return Plan::default() };
     let Some(why) = abandoned(view, pod) else { return Plan::default() };
-    let due_us = pod.meta.created_us + QUARANTINE_US;
-    if why == Abandoned::NodeGone && now.wall_us < due_us {
-        return Plan { again_at_us: Some(due_us), ..Plan::default() };
-    }
+    let wait_us = match why {
+        Abandoned::NodeGone => QUARANTINE_US,
+        Abandoned::RemovalInterrupted => REMOVAL_US,
+        Abandoned::NeverBound | Abandoned::NodeOutOfService => 0,
+    };
+    let observation = now.observe(format!("{} {why:?}", pod.meta.uid));
+    let again_at_us = now.until(&observation, wait_us);
+    let intent = if again_at_us.is_none() { collect(view, pod, why, now) } else { None };
+    Plan { again_at_us, observation: Some(observation), ..Plan::of(intent) }
+}
+
+fn collect(view: &View, pod: &Pod, why: Abandoned, now: &Now) -> Option<Intent> {
     let is_held = !pod.meta.finalizers.is_empty();
     if is_held && !pod.finished() {
         // The controllers that hold it wait for its end.
@@ -68,9 +85,9 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
             status = pod_disruption::status_with(view, pod, condition, now);
         }
         status.set_phase(PodPhase::Failed);
-        return Plan::of([Intent::merge_status::<core::Pod>(&pod.meta, status)]);
+        return Some(Intent::merge_status::<core::Pod>(&pod.meta, status));
     }
-    if is_held && pod.meta.deleting { Plan::default() } else { Plan::of([force_delete(pod)]) }
+    if is_held && pod.meta.deleting { None } else { Some(force_delete(pod)) }
 }
 
 fn trim_finished(view: &View, _: &Key, now: &Now) -> Plan {

@@ -28,7 +28,7 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(pod) = view.pods.get(key).filter(|pod| pod.active()) else { return Plan::default() };
+    let Some(pod) = view.pods.get(key).filter(|pod| !pod.meta.deleting) else { return Plan::default() };
     let event = |what: &str| {
         Intent::normal(&POD, &pod.meta, "TaintManagerEviction", format!("{what} Pod {}/{}", key.namespace, key.name))
     };

@@ -48,9 +48,6 @@ pub(super) fn wanted(node: &Node, evicts: bool, now_us: i64) -> Vec<Taint> {
     let mut all = node.spec().taints().as_slice().to_vec();
     all.retain(|taint| !is_managed(taint) || wanted.iter().any(|wanted| is(taint, *wanted)));
     wanted.retain(|wanted| !all.iter().any(|taint| is(taint, *wanted)));
-    all.extend(wanted.into_iter().map(|(key, effect)| match effect {
-        NoExecute => typed!(Taint { key, effect, time_added: Time::at(now_us) }),
-        _ => typed!(Taint { key, effect }),
-    }));
+    all.extend(wanted.into_iter().map(|(key, effect)| typed!(Taint { key, effect, time_added: Time::at(now_us) })));
     all
 }

@@ -8,7 +8,8 @@ use api_types::typed;
 
 use crate::{Change, Controller, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("ttl-controller", wakes, reconcile).of(&NODE);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("ttl-controller", wakes, reconcile).of(&NODE).edge_triggered();
 
 const TTL: &str = "node.alpha.kubernetes.io/ttl";
 /// Numbers of nodes and their seconds, as in Kubernetes. They overlap, so that a node that comes and goes changes no other.

@@ -4,11 +4,11 @@ use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;
 use api_kinds::storage::volume_attributes_class::VOLUME_ATTRIBUTES_CLASS;
 use api_types::core::{
-    PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimCondition, PersistentVolumeClaimStatus,
-    PersistentVolumePhase,
+    PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimCondition, PersistentVolumeClaimPhase,
+    PersistentVolumeClaimStatus, PersistentVolumePhase,
 };
 use api_types::storage::VolumeAttributesClass;
-use api_types::{ConditionStatus, Time, typed};
+use api_types::{ConditionStatus, typed};
 
 use super::Claim;
 use crate::objects::{Object, Pod, VolumeOrClaim};
@@ -71,17 +71,18 @@ fn holds(pod: &Pod, claim: Claim<'_>) -> bool {
     !pod.node.is_empty() && (!is_ephemeral || is_own())
 }
 
-/// Keeps the condition Unused, whose transition time says since when.
+/// Keeps the condition Unused of a bound claim, whose transition time says since when.
 fn report_use(claim: Claim<'_>, is_used: bool, now: &Now) -> Option<Intent> {
     let (status, reason, message) = match is_used {
         true => (ConditionStatus::False, "PodUsingPVC", "A pod is currently referencing this PVC"),
         false => (ConditionStatus::True, "NoPodsUsingPVC", "No pods are currently referencing this PVC"),
     };
-    if claim.meta.deleting || claim.status().conditions().status_of("Unused") == Some(status) {
+    let is_bound = claim.status().phase() == Some(PersistentVolumeClaimPhase::Bound);
+    if !is_bound || claim.meta.deleting || claim.status().conditions().status_of("Unused") == Some(status) {
         return None;
     }
-    let last_probe_time = Time::at(now.wall_us);
-    let condition = typed!(PersistentVolumeClaimCondition { type: "Unused", status, reason, message, last_probe_time });
+    let condition =
+        typed!(PersistentVolumeClaimCondition { type: "Unused", status, reason, message, last_probe_time: null });
     let mut conditions = claim.status().conditions().clone();
     conditions.set_condition(condition, now.wall_us);
     Some(claim.patch_status(typed!(PersistentVolumeClaimStatus { conditions })))

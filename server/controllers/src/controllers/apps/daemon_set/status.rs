@@ -23,11 +23,12 @@ pub(super) fn report(set: &Set<'_>, view: &View, places: &Places<'_>, now_us: i6
         ready += i64::from(pod.ready_since_us.is_some());
         available += i64::from(set.is_available(pod, now_us));
         updated += i64::from(set.is_updated(pod));
-        // A pod that is ready becomes available by the passing of time alone.
-        let due = pod.ready_since_us.map(|since| since + set.min_ready_s * 1_000_000);
-        if let Some(at) = due.filter(|at| *at > now_us) {
-            plan.again_at(at);
-        }
+    }
+    plan.desired_count = desired;
+    // A pod that is ready becomes available by the passing of time alone. A surge waits for the second pod of a node.
+    let due = places.values().flatten().filter_map(|pod| Some(pod.ready_since_us? + set.min_ready_s * 1_000_000));
+    if let Some(at) = due.filter(|at| *at > now_us).min() {
+        plan.again_at(at);
     }
     let wanted = typed!(DaemonSetStatus {
         desired_number_scheduled: desired,

@@ -12,7 +12,7 @@ use api_types::{MapOf, View as _, apps, typed};
 use self::status::NewSet;
 use self::version::{DESIRED, MAX, REVISION, Version, bounds, scaled};
 use super::replica_set;
-use crate::controllers::ownership::{managed_by, own};
+use crate::controllers::ownership::{NAME_MAX, managed_by, own};
 use crate::objects::{Deployment, Meta, ReplicaSet};
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
@@ -101,7 +101,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     if created.is_none() {
         rollout::scale(deployment, &versions, current, &mut plan);
     }
-    if !deployment.paused {
+    // Until a rollout is complete, any old version may be the last one that worked.
+    if deployment.paused || current.is_some_and(|index| is_complete(deployment, &versions, index)) {
         clean_up(deployment, &versions, current, &mut plan);
     }
     let refusal = created.as_ref().zip(now.refused("create"));
@@ -170,7 +171,9 @@ fn create(
 ) -> Option<String> {
     let replicas = rollout::first_size(deployment, versions)?;
     let hash = template_hash(deployment);
-    let (namespace, name) = (&deployment.meta.namespace, format!("{}-{hash}", deployment.meta.name));
+    let Meta { namespace, name, .. } = &*deployment.meta;
+    let prefix = name[..name.floor_char_boundary(NAME_MAX - 1 - hash.len())].trim_end_matches('.');
+    let name = format!("{prefix}-{hash}");
     if view.replica_sets.contains_key(&Key::new(namespace, &name)) {
         // Another template, or another's ReplicaSet, has this name: the next look draws another.
         let count = deployment.object.status().collision_count().unwrap_or(0) + 1;
@@ -242,17 +245,19 @@ fn promote(deployment: &Deployment, versions: &[Version], index: usize, newest: 
     }
 }
 
-/// Old versions beyond the limit go, the oldest first.
+/// Whether the current version has all pods, and they are available.
+fn is_complete(deployment: &Deployment, versions: &[Version], current: usize) -> bool {
+    let active: i64 = versions.iter().map(|version| version.active).sum();
+    active == deployment.replicas && versions[current].available == active
+}
+
+/// Deletes the oldest versions beyond the limit, once they have no pods.
 fn clean_up(deployment: &Deployment, versions: &[Version], current: Option<usize>, plan: &mut Plan) {
-    let mut old: Vec<&Version> = versions
-        .iter()
-        .enumerate()
-        .filter(|(i, v)| {
-            Some(*i) != current && v.set.replicas == 0 && v.active == 0 && v.terminating == 0 && !v.set.meta.deleting
-        })
-        .map(|(_, v)| v)
-        .collect();
-    old.sort_by_key(|v| v.revision());
-    let excess = old.len().saturating_sub(deployment.history_limit);
-    plan.intents.extend(old[..excess].iter().map(|version| Intent::delete(&REPLICA_SET, &version.set.meta)));
+    let others = versions.iter().enumerate().filter(|(index, _)| Some(*index) != current);
+    let mut old: Vec<&Version> =
+        others.map(|(_, version)| version).filter(|version| !version.set.meta.deleting).collect();
+    old.sort_by_key(|version| version.revision());
+    old.truncate(old.len().saturating_sub(deployment.history_limit));
+    old.retain(|version| rollout::is_gone(version));
+    plan.intents.extend(old.iter().map(|version| Intent::delete(&REPLICA_SET, &version.set.meta)));
 }

@@ -6,21 +6,26 @@
 use planted_bugs::planted;
 
 use super::scaling;
-use super::version::{Version, resize};
+use super::version::{DESIRED, Version, resize};
 use crate::Plan;
 use crate::objects::{Deployment, RollingUpdate};
 
 /// Plans the sizes of all versions.
 pub(super) fn scale(deployment: &Deployment, versions: &[Version], current: Option<usize>, plan: &mut Plan) {
     let sizes: Vec<Size> = versions.iter().map(Size::of).collect();
-    let next = match (scaling::resized(deployment, versions, current), deployment.rolling, current) {
+    let resized = scaling::resized(deployment, versions, current);
+    let is_scaling = resized.is_some();
+    let next = match (resized, deployment.rolling, current) {
         (Some(sizes), ..) => sizes,
         (None, None, current) => recreate(deployment, versions, &sizes, current),
         (None, Some(bounds), Some(new)) => rolling(deployment.replicas, bounds, &sizes, new),
         (None, Some(_), None) => return,
     };
     for (version, replicas) in versions.iter().zip(next) {
-        resize(deployment, version, replicas, plan);
+        // The annotations keep the bounds under which a set got its size, also after a change of the strategy.
+        if is_scaling || replicas != version.set.replicas || version.set.annotation(DESIRED).is_none() {
+            resize(deployment, version, replicas, plan);
+        }
     }
 }
 
@@ -37,7 +42,7 @@ pub(super) fn first_size(deployment: &Deployment, versions: &[Version]) -> Optio
     rolling(deployment.replicas, bounds, &sizes, versions.len()).pop()
 }
 
-fn is_gone(version: &Version) -> bool {
+pub(super) fn is_gone(version: &Version) -> bool {
     version.active == 0 && version.terminating == 0 && version.set.replicas == 0
 }
 

@@ -129,13 +129,16 @@ pub(super) fn retain(view: &View, set: &Set<'_>, member: Member<'_>, plan: &mut 
                 claim.name
             );
             plan.push(set.workload.warning("ConflictingController", message));
+        } else {
+            let message = format!("Update Pod {} in StatefulSet {} successful", member.pod.meta.name, set.name());
+            plan.push(set.workload.normal("SuccessfulUpdate", message));
         }
     }
 }
 
 fn is_managed_by_another(set: &Set<'_>, member: Member<'_>, claim: &Meta) -> bool {
     let is_ours = |owner: &Owner| owner.uid == set.workload.meta.uid || owner.uid == member.pod.meta.uid;
-    claim.owners.iter().any(|owner| owner.controller && !is_ours(owner))
+    claim.owners.iter().any(|owner| owner.controller == Some(true) && !is_ours(owner))
 }
 
 /// The owners that a claim should have; `None` when it has them. It goes with the set, with a pod that is not wanted, or with
@@ -153,7 +156,7 @@ fn owners(set: &Set<'_>, member: Member<'_>, claim: &Meta, is_foreign: bool) -> 
     let with_pod = set.deletes_when_scaled() && is_surplus && !is_foreign;
     let has = |uid: &str, is_wanted: bool| {
         let owner = claim.owners.iter().find(|owner| owner.uid == uid);
-        owner.map(|owner| owner.controller) == is_wanted.then_some(true)
+        owner.map(|owner| owner.controller == Some(true)) == is_wanted.then_some(true)
     };
     if has(&own.uid, with_set) && has(&pod.uid, with_pod) {
         return None;

@@ -37,6 +37,8 @@ pub(super) fn report(
     if [updated, ready, all] == [set.replicas; 3] {
         (current, before) = (newest, updated);
     }
+    let claims = i64::try_from(set.spec().volume_claim_templates().len()).unwrap_or(0);
+    plan.desired_count = set.replicas.saturating_mul(1 + claims);
     let old = set.workload.status();
     let wanted = typed!(StatefulSetStatus {
         observed_generation: set.workload.meta.generation,

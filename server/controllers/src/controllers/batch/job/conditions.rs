@@ -3,6 +3,11 @@
 use api_types::batch::{Job, JobCondition, JobStatus};
 use api_types::{AnyCondition, ConditionStatus, Time, typed};
 
+/// The condition of a Job that will be complete.
+pub(super) const SUCCEEDING: &str = "SuccessCriteriaMet";
+/// The condition of a Job that will have failed.
+pub(super) const FAILING: &str = "FailureTarget";
+
 /// The condition of a type, if its status is True.
 pub(super) fn find<'a>(status: &'a JobStatus, type_: &str) -> Option<&'a JobCondition> {
     status.conditions().iter().find(|one| one.type_() == type_ && one.status() == Some(ConditionStatus::True))

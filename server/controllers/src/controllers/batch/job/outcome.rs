@@ -4,7 +4,7 @@ use api_types::View;
 use api_types::batch::SuccessPolicyRule;
 use api_types::core::RestartPolicy;
 
-use super::conditions;
+use super::conditions::{self, FAILING, SUCCEEDING};
 use super::failure_policy::{self, FailureAction};
 use super::indexes::Indexes;
 use super::results::Results;
@@ -26,11 +26,6 @@ pub(super) struct Outcome {
 /// The reasons for which this controller fails Jobs.
 const FAILURES: [&str; 5] =
     ["PodFailurePolicy", "BackoffLimitExceeded", "DeadlineExceeded", "MaxFailedIndexesExceeded", "FailedIndexes"];
-
-/// The condition of a Job that will be complete.
-pub(super) const SUCCEEDING: &str = "SuccessCriteriaMet";
-/// The condition of a Job that will have failed.
-pub(super) const FAILING: &str = "FailureTarget";
 
 impl Outcome {
     fn failure(reason: &str, message: impl Into<String>) -> Self {
@@ -58,6 +53,10 @@ impl Outcome {
                 let [reason, message] = [condition.reason(), condition.message()].map(str::to_owned);
                 return Some(Self { is_success, reason, message, is_recorded: true });
             }
+        }
+        // The garbage collector is stopping its pods, which is no failure of the Job.
+        if job.meta.waits_for_dependents() {
+            return None;
         }
         by_policy(job, pods)
             .or_else(|| by_limit(job, pods, results))

@@ -27,7 +27,7 @@ const GENERATE_BASE_MAX: usize = 58;
 /// The annotation and label with the completion index of a pod.
 const INDEX: &str = "batch.kubernetes.io/job-completion-index";
 
-/// The numbers of pods for the status, after the plan is carried out.
+/// The numbers of pods for the status, after the plan's deletions. A new pod counts once it exists: it may be refused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct PodCounts {
     pub(super) active: i64,
@@ -77,6 +77,7 @@ pub(super) fn manage(
         None => job.parallelism,
         Some(completions) => (completions - results.succeeded).clamp(0, job.parallelism),
     };
+    plan.desired_count = wanted + results.succeeded + results.failed;
     let surplus = surplus(job, pods, wanted);
     for pod in surplus.iter().take(BURST) {
         // Two steps: a pod without the finalizer does not count as failed when it is deleted.
@@ -96,7 +97,7 @@ pub(super) fn manage(
     }
     let mut room = burst(bytes_of(job.spec.template().json()), missing);
     if !job.is_indexed {
-        (0..room).for_each(|_| create(job, None, None, pod_counts, plan));
+        (0..room).for_each(|_| create(job, None, None, plan));
         return;
     }
     let failed = to_be_replaced(job, pods, results);
@@ -107,7 +108,7 @@ pub(super) fn manage(
             None if room == 0 => break,
             None => {
                 room -= 1;
-                create(job, Some(index), before, pod_counts, plan);
+                create(job, Some(index), before, plan);
             }
         }
     }
@@ -180,7 +181,7 @@ fn delete(job: &Job<'_>, pod: &Pod, pod_counts: &mut PodCounts, plan: &mut Plan)
     pod_counts.terminating += 1;
 }
 
-fn create(job: &Job<'_>, index: Option<i64>, before: Option<&Pod>, pod_counts: &mut PodCounts, plan: &mut Plan) {
+fn create(job: &Job<'_>, index: Option<i64>, before: Option<&Pod>, plan: &mut Plan) {
     let (template, name) = (job.spec.template(), &job.meta.name);
     let mut pod = pod_from_template(template, &JOB, job.meta);
     let given = template.metadata().finalizers().iter().filter(|name| *name != JOB_TRACKING);
@@ -204,7 +205,6 @@ fn create(job: &Job<'_>, index: Option<i64>, before: Option<&Pod>, pod_counts: &
     }
     plan.push(Intent::create(&job.meta.namespace, "", pod));
     plan.push(job.normal("SuccessfulCreate", format!("Created pod: {CREATED_NAME}")));
-    pod_counts.active += 1;
 }
 
 /// Annotates a new pod with the numbers of failures of its index.

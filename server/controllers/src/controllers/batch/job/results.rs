@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use api_types::ListOf;
 
+use super::conditions::{self, FAILING};
 use super::failure_policy::{self, FailureAction};
 use super::finalizer::is_tracked;
 use super::indexes::Indexes;
@@ -78,6 +79,10 @@ impl<'a> Results<'a> {
         };
         let failed_indexes = job.backoff_limit_per_index.filter(|_| job.is_indexed).map(|limit| {
             let recorded = Indexes::parse(job.status.failed_indexes(), completions);
+            // The pods that a failed Job stops do not fail their indexes.
+            if conditions::find(job.status, FAILING).is_some() {
+                return recorded;
+            }
             let last = tracked.iter().filter(|pod| job.has_failed(pod) && exceeds_limit(job, pod, limit));
             recorded.union(&last.filter_map(|pod| job.index_of(pod)).collect())
         });

@@ -3,9 +3,9 @@
 use api_types::batch::{self, JobStatus, UncountedTerminatedPods};
 use api_types::{Time, View};
 
-use super::conditions;
+use super::conditions::{self, FAILING, SUCCEEDING};
 use super::finalizer::{is_tracked, untrack};
-use super::outcome::{FAILING, Outcome, SUCCEEDING};
+use super::outcome::Outcome;
 use super::pods::PodCounts;
 use super::results::{Results, Uncounted};
 use super::spec::Job;

@@ -7,13 +7,21 @@
 //! Controllers only read the view, so a panic in one leaves nothing half changed. Its key is set aside with a back-off and a
 //! Warning event.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod missed_work;
+mod throttle;
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use api_kinds::Kind;
 use panic_boundary::{Backoff, Panic, Part, contain};
 use planted_bugs::planted_panic;
 use raft_state::{Event, Revision, Snapshot};
 
+pub use self::missed_work::MissedWork;
+use self::throttle::Throttle;
 use crate::controllers::ALL;
+use crate::objects::Meta;
 use crate::timers::{self, Carried, TimerAge, Timers};
 use crate::view::{ObjectRef, id_of};
 use crate::{Answers, Change, Controller, Intent, Key, Moment, Now, Plan, Refusal, View};
@@ -67,6 +75,8 @@ pub struct PendingPlan {
 pub struct PlanResult {
     /// The highest revision of its writes.
     pub revision: Revision,
+    /// How many objects it created.
+    pub created: u32,
     /// Whether a request failed or conflicted.
     pub failed: bool,
     /// The first request that was refused.
@@ -116,6 +126,7 @@ pub struct Runner {
     /// How many timers each controller has. Every Event has one: they are too many to count for the metrics.
     timer_counts: Vec<usize>,
     failures: BTreeMap<Item, u32>,
+    throttle: Throttle<Item>,
     set_aside: BTreeMap<Item, SetAside>,
     /// The changes behind the keys in [`UNHANDLED`].
     unhandled: BTreeMap<Item, Change>,
@@ -160,6 +171,7 @@ impl Runner {
             timer_of: BTreeMap::new(),
             timer_counts: vec![0; controllers.len()],
             failures: BTreeMap::new(),
+            throttle: Throttle::default(),
             set_aside: BTreeMap::new(),
             unhandled: BTreeMap::new(),
             steady_us: 0,
@@ -297,17 +309,32 @@ impl Runner {
     }
 
     /// The warning about the object behind a key; `None` when the key stands for none.
-    fn warning(&self, (row, key): &Item, panic: &Panic) -> Option<Intent> {
+    fn warning(&self, item: &Item, panic: &Panic) -> Option<Intent> {
+        let (kind, meta) = self.object_of(item)?;
+        Intent::panic_warning(kind, &meta, format!("The controller has set the object aside and will retry: {panic}"))
+    }
+
+    /// The object behind a key.
+    fn object_of(&self, (row, key): &Item) -> Option<(&'static Kind, Arc<Meta>)> {
         let (id, key) = match self.controllers[*row].kind {
             Some(kind) if key.namespace != UNHANDLED => (id_of(kind), key.clone()),
             _ => self.view.locate(key.name.as_bytes())?,
         };
         let meta = contain(Part::View, || self.view.look_up(id, &key)).ok()??;
-        Intent::panic_warning(
-            id.kind(),
-            &meta,
-            format!("The controller has set the object aside and will retry: {panic}"),
-        )
+        Some((id.kind(), meta))
+    }
+
+    /// Takes out of a plan what has to wait because its key does not converge.
+    fn throttle(&mut self, item: &Item, plan: &mut Plan) {
+        let controller = self.controllers[item.0];
+        let owner = || self.view.meta(controller.kind?, &item.1).map(|meta| &**meta);
+        let Some(delay) = self.throttle.limit(item, owner, plan, self.steady_us) else { return };
+        self.wake_at(item.clone(), delay.until_us);
+        if let Some(message) = delay.warning
+            && let Some((kind, meta)) = self.object_of(item)
+        {
+            plan.intents.insert(0, Intent::warning(kind, &meta, "ReconcileThrottled", message));
+        }
     }
 
     fn wake(&mut self, item: Item) {
@@ -397,7 +424,9 @@ impl Runner {
             return None;
         }
         self.reconciled[item.0] += 1;
-        let plan = self.reconcile(controller, item, now).map_err(|panic| self.set_aside(item.clone(), panic)).ok()?;
+        let mut plan =
+            self.reconcile(controller, item, now).map_err(|panic| self.set_aside(item.clone(), panic)).ok()?;
+        self.throttle(item, &mut plan);
         if let Some(at) = plan.again_at_us {
             self.wake_at(item.clone(), now.steady_at(at).max(now.steady_us + 1000));
         }
@@ -457,6 +486,7 @@ impl Runner {
         for waiting in self.blocked.remove(&item).unwrap_or_default() {
             self.wake(waiting);
         }
+        self.throttle.record(&item, done.created, done.failed, steady_us);
         if done.revision > self.view.revision() {
             self.awaiting.insert(item.clone(), done.revision);
         }
