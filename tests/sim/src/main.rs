@@ -175,6 +175,7 @@ fn many(arguments: &Arguments, seeds: u64, bug: Option<Bug>) -> Result<bool> {
         print(&format!("nothing found; traces {:016x}", result.hash));
         return Ok(true);
     };
+    print(&format!("seed {seed} fails \"{property}\"; replay it: {}", kind.command(seed, &first)));
     let run_one = |overrides: &PlanOverrides| kind.run(seed, overrides, bug, arguments.steps);
     let (overrides, world) = match arguments.whole {
         true => (first.clone(), run_one(&first)),

@@ -53,6 +53,7 @@ pub static ALL: &[Property] = &[
     Property { name: "jobs count exactly", make: || Box::<kube::job_counts::JobCounts>::default() },
     Property { name: "evictions keep to budgets", make: || Box::<kube::budgets::Budgets>::default() },
     Property { name: "quotas are never exceeded", make: || Box::<kube::quotas::Quotas>::default() },
+    Property { name: "controllers at rest have no work", make: || Box::<kube::at_rest::AtRest>::default() },
     Property { name: "no acknowledged write is lost", make: || Box::<acknowledged::Acknowledged>::default() },
     Property { name: "what was not applied stays so", make: || Box::<not_applied::NotApplied>::default() },
     Property { name: "reads are linearizable", make: || Box::<reads::Reads>::default() },

@@ -111,6 +111,8 @@ pub struct ClientHistory {
     pub lease_renewals: Vec<LeaseRenewal>,
     /// By the pod's UID.
     pub pod_runs: BTreeMap<String, PodRun>,
+    /// The first request that a controller at rest would have sent.
+    pub missed_work: Option<String>,
     /// What clients that are still busy wait for.
     pub waits_for: BTreeMap<String, String>,
     /// Clients that are still busy.

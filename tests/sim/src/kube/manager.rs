@@ -4,30 +4,29 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raft_state::store::{BoxFuture, Store};
-use server_manager::{Options, Runtime};
+use server_manager::{MissedWork, Options, Runtime};
 use tokio::sync::watch;
 
 use super::{AUTHORITY, api};
-use crate::common::clock::{self, Clock};
-use crate::common::tasks::{ProcessId, Spawner};
+use crate::common::clock;
+use crate::common::cluster::Cluster;
+use crate::common::tasks::ProcessId;
 
 /// The runtime of a process in a model world: its tasks end with it, and wait while it is paused.
 pub struct WorldRuntime {
     /// The process that the tasks belong to.
     pub process: ProcessId,
-    /// The world's time.
-    pub clock: Clock,
-    /// Spawns the tasks.
-    pub spawner: Spawner,
+    /// The world's time and tasks.
+    pub cluster: Arc<Cluster>,
 }
 
 impl Runtime for WorldRuntime {
     fn spawn(&self, future: BoxFuture<'static, ()>) {
-        self.spawner.spawn(self.process, future);
+        self.cluster.spawner.spawn(self.process, future);
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        Box::pin(self.clock.sleep(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)))
+        Box::pin(self.cluster.clock.sleep(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)))
     }
 
     fn now_us(&self) -> i64 {
@@ -35,7 +34,16 @@ impl Runtime for WorldRuntime {
     }
 
     fn now(&self) -> Instant {
-        self.clock.instant(self.clock.now_us())
+        self.cluster.clock.instant(self.cluster.clock.now_us())
+    }
+
+    fn check_at_rest(&self, find: &dyn Fn() -> Vec<MissedWork>) {
+        if let Some(work) = find().first() {
+            let text = format!("at {} us: {work:?}", self.cluster.clock.now_us());
+            self.cluster.with_history(|history| {
+                history.missed_work.get_or_insert(text);
+            });
+        }
     }
 }
 

@@ -192,8 +192,7 @@ impl World {
         self.monitor.loaded(process.id, process.applied(), &process.state().snapshot());
         self.cluster.add(id, process.store.clone());
         if self.has_managers {
-            let runtime =
-                WorldRuntime { process: process.id, clock: self.clock.clone(), spawner: self.tasks.spawner() };
+            let runtime = WorldRuntime { process: process.id, cluster: self.cluster.clone() };
             manager::start(process.store.clone(), process.store.boot, Arc::new(runtime));
         }
         let starts = machine.starts;
@@ -408,6 +407,19 @@ impl World {
         }
     }
 
+    /// Lets clients call members only. A machine that knows of its own removal keeps running, and every call to it times out.
+    fn direct_clients_to_members(&self) {
+        let Some(leader) = self.leader().and_then(|id| self.machines.get(&id)?.process.as_ref()) else { return };
+        for (id, machine) in &self.machines {
+            match &machine.process {
+                Some(process) if leader.raft.config().all().any(|member| member == *id) => {
+                    self.cluster.add(*id, process.store.clone())
+                }
+                _ => self.cluster.remove(*id),
+            }
+        }
+    }
+
     fn describe_machine(&self, id: MemberId) -> String {
         match self.machines.get(&id).and_then(|machine| machine.process.as_ref()) {
             Some(process) => format!("m{id}: term {}, applied {}", process.raft.term(), process.applied().index),
@@ -462,6 +474,7 @@ impl SimulatedWorld for World {
 
     fn maintain(&mut self) {
         self.remove_retired();
+        self.direct_clients_to_members();
     }
 
     fn has_recovered(&self) -> bool {

@@ -13,7 +13,10 @@ const SETS: Resource = ("apps", "daemonsets");
 fn setup(rng: &mut Rng) -> Vec<Call> {
     let surge = rng.below(2);
     let strategy = json!({"rollingUpdate": {"maxSurge": surge, "maxUnavailable": 1 - surge}});
-    let spec = json!({"selector": SCENARIO.selector(), "template": SCENARIO.template(), "updateStrategy": strategy});
+    let spec = json!({
+        "selector": SCENARIO.selector(), "template": SCENARIO.template(), "updateStrategy": strategy,
+        "minReadySeconds": rng.below(2),
+    });
     vec![SCENARIO.create(SETS, "agent", json!({"spec": spec}))]
 }
 

@@ -1,5 +1,6 @@
 //! Properties of Kubernetes' objects.
 
+pub mod at_rest;
 pub mod bindings;
 pub mod budgets;
 pub mod capacity;
