@@ -1,16 +1,10 @@
-//! The `:authority` rewrite: HTTP/2 requests that carry a URL or the path of a socket there, not host and port.
+//! The `:authority` rewrite: HTTP/2 requests whose authority is not a host and a port.
 //!
-//! etcd's client library before 3.5 dials one member (for its status, hash, snapshot, or to hand leadership over) by the
-//! endpoint as it was written down, and sends that as `:authority`: `https://10.0.0.1:2379`. Servers in Go do not look at it;
-//! hyper refuses the request as malformed (RFC 9113, 8.3.1). So the three characters behind the scheme are overwritten
-//! before hyper sees them, by others that are as many and as long when compressed: the tables of header compression stay
-//! the same on both sides.
-//!
-//! gRPC's clients send the path of a Unix socket, as it is or percent-encoded. Each `/` and `%` becomes `-` in the same way.
+//! etcd's clients before 3.5.1 send a URL or a list of endpoints there, and gRPC's clients the path of a Unix socket. Servers in Go
+//! do not look at it; hyper refuses the request as malformed (RFC 9113, 8.3.1). So it is overwritten with as many letters, in as
+//! many bytes: the tables of header compression keep the same size on both sides.
 //!
 //! Only the first request of a connection is looked at, unless that one had to be rewritten.
-
-#![expect(clippy::unusual_byte_groupings, reason = "a group is a character")]
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -18,23 +12,11 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::hpack;
 use super::http2_frame::{FrameHeader, HEADER_BYTES, HEADERS, PADDED, PAYLOAD_BYTES_MAX, PREFACE, WITH_PRIORITY};
+use super::{hpack, huffman};
 
 /// `:authority` in the static table of header compression (RFC 7541, appendix A).
 const AUTHORITY: usize = 1;
-
-/// `://`, and what stands in its place.
-const MARK: &[u8] = b"://";
-const PUT: &[u8] = b"z--";
-/// The same as compressed characters (RFC 7541, appendix B): bits, and how many.
-const MARK_BITS: (u64, usize) = (0b1011100_011000_011000, 19);
-const PUT_BITS: u64 = 0b1111011_010110_010110;
-const HTTP_BITS: (u64, usize) = (0b100111_01001_01001_101011, 22);
-const HTTPS_BITS: (u64, usize) = (0b100111_01001_01001_101011_01000, 27);
-/// `/` and `%` as compressed characters, and `-`.
-const PATH_CODES: [u8; 2] = [0b011000, 0b010101];
-const DASH_CODE: u8 = 0b010110;
 
 /// A connection whose `:authority` headers hyper can read.
 pub struct AuthorityRewriter<S> {
@@ -124,63 +106,17 @@ fn rewrite(block: &mut [u8], flags: u8) -> Option<()> {
         at = field.place.end;
         if field.index == AUTHORITY || block.get(field.name.place)? == b":authority" {
             let value = block.get_mut(field.value.place)?;
-            return if field.value.is_compressed {
-                rewrite_compressed(value).or_else(|| rewrite_compressed_path(value))
-            } else {
-                rewrite_plain(value).or_else(|| rewrite_plain_path(value))
-            };
+            let text = if field.value.is_compressed { huffman::decode(value)? } else { value.to_vec() };
+            if text.is_empty() || http::uri::Authority::try_from(&text[..]).is_ok() {
+                return None;
+            }
+            if field.value.is_compressed {
+                return huffman::fill_with_letters(value, text.len());
+            }
+            value.fill(b'a');
+            return Some(());
         }
     }
-}
-
-fn rewrite_plain_path(value: &mut [u8]) -> Option<()> {
-    value.iter_mut().filter(|byte| matches!(byte, b'/' | b'%')).fold(None, |_, byte| {
-        *byte = b'-';
-        Some(())
-    })
-}
-
-/// Walks from code to code: the first bits of each tell its length. Those of more than 8 bits are not in paths.
-fn rewrite_compressed_path(value: &mut [u8]) -> Option<()> {
-    let (mut at, mut outcome) = (0, None);
-    while let Some(first) = value.get(at / 8) {
-        let (pair, shift) = (u16::from_be_bytes([*first, value.get(at / 8 + 1).copied().unwrap_or(0xff)]), at % 8);
-        let [next, _] = (pair << shift).to_be_bytes();
-        if PATH_CODES.contains(&(next >> 2)) {
-            let rewritten = pair ^ (u16::from((next >> 2) ^ DASH_CODE) << (10 - shift));
-            value[at / 8..].iter_mut().zip(rewritten.to_be_bytes()).for_each(|(byte, new)| *byte = new);
-            outcome = Some(());
-        }
-        at += match next {
-            ..0x50 => 5,
-            0x50..0xb8 => 6,
-            0xb8..0xf8 => 7,
-            0xf8..0xfe => 8,
-            0xfe.. => break,
-        };
-    }
-    outcome
-}
-
-fn rewrite_plain(value: &mut [u8]) -> Option<()> {
-    let starts_with = |scheme: &[u8]| value.strip_prefix(scheme).is_some_and(|rest| rest.starts_with(MARK));
-    let scheme = if starts_with(b"http") { 4 } else { starts_with(b"https").then_some(5)? };
-    value[scheme..scheme + PUT.len()].copy_from_slice(PUT);
-    Some(())
-}
-
-fn rewrite_compressed(value: &mut [u8]) -> Option<()> {
-    let mut first = [0; 8];
-    let bytes = value.len().min(first.len());
-    first[..bytes].copy_from_slice(&value[..bytes]);
-    let mut bits = u64::from_be_bytes(first);
-    let upto = |bits: u64, count: usize| bits >> (64 - count);
-    let (mark, mark_length) = MARK_BITS;
-    let is = |(scheme, length): &(u64, usize)| upto(bits, length + mark_length) == scheme << mark_length | mark;
-    let (_, scheme_length) = [HTTP_BITS, HTTPS_BITS].into_iter().find(is)?;
-    bits ^= (mark ^ PUT_BITS) << (64 - scheme_length - mark_length);
-    value[..bytes].copy_from_slice(&bits.to_be_bytes()[..bytes]);
-    Some(())
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for AuthorityRewriter<S> {
@@ -269,7 +205,7 @@ mod tests {
         let begin = [PREFACE.to_vec(), frame(4, 0, &[0; 6])].concat();
         let data = frame(0, 1, b"https://stays");
         let plain = |text: &str| [&[text.len() as u8], text.as_bytes()].concat();
-        let (url, rewritten) = (request(&plain("https://10.0.0.1:2379")), request(&plain("httpsz--10.0.0.1:2379")));
+        let (url, rewritten) = (request(&plain("https://10.0.0.1:2379")), request(&plain(&"a".repeat(21))));
         let right = request(&plain("10.0.0.1:2379"));
         check("a URL", &[begin.clone(), url.clone(), data.clone()], &[begin.clone(), rewritten.clone(), data.clone()])
             .await;
@@ -283,44 +219,26 @@ mod tests {
         check("HTTP/1.1", &other, &other).await;
         let short = [b"PRI * HT".to_vec()];
         check("half a preface", &short, &short).await;
-        // http://a and httpz--a, compressed.
-        let bits = |mark: u64| (HTTP_BITS.0 << 19 | mark) << 7 | 0b00011_11;
-        let compressed = |mark: u64| [&[0x86][..], &bits(mark).to_be_bytes()[2..]].concat();
-        let (sent, expected) = (request(&compressed(MARK_BITS.0)), request(&compressed(PUT_BITS)));
-        check("compressed", &[begin.clone(), sent], &[begin, expected]).await;
     }
 
     #[tokio::test]
-    async fn the_path_of_a_socket_is_rewritten() {
-        // `/a/k%2F`, and the padding.
-        let compressed = |slash: u64, percent: u64| {
-            let codes = [
-                (slash, 6),
-                (0b00011, 5),
-                (slash, 6),
-                (0b1110101, 7),
-                (percent, 6),
-                (0b00010, 5),
-                (0b1100001, 7),
-                (63, 6),
-            ];
-            let bits = codes.iter().fold(0_u64, |bits, (code, length)| bits << length | code);
-            request(&[&[0x86][..], &bits.to_be_bytes()[2..]].concat())
+    async fn every_malformed_authority_is_rewritten() {
+        let named = |text: &str| {
+            frame(HEADERS, 4, &[&[0x40, 10][..], b":authority", &[text.len() as u8], text.as_bytes()].concat())
         };
-        let named = |path: &[u8]| frame(HEADERS, 4, &[&[0x40, 10][..], b":authority", &[5], path].concat());
-        for (sent, expected) in [
-            (compressed(0b011000, 0b010101), compressed(0b010110, 0b010110)),
-            (request(b"\x04/a/b"), request(b"\x04-a-b")),
-            (named(b"a%2Fb"), named(b"a-2Fb")),
-        ] {
-            check("a path", &[PREFACE.to_vec(), sent], &[PREFACE.to_vec(), expected]).await;
+        for text in ["/a/b", "a%2Fb", "#initially=[a:1;b:2]", "a:1,b:2"] {
+            check(text, &[PREFACE.to_vec(), named(text)], &[PREFACE.to_vec(), named(&"a".repeat(text.len()))]).await;
         }
     }
 
     #[test]
-    fn what_is_put_there_is_an_authority() {
-        for text in ["httpz--127.0.0.1:2379", "httpsz--[::1]:2379", "httpsz--etcd.example"] {
-            assert!(text.parse::<http::uri::Authority>().is_ok(), "{text}");
-        }
+    fn a_compressed_authority_keeps_both_lengths() {
+        // RFC 7541, C.6.1.
+        let mut block = *b"\x41\x91\x9d\x29\xad\x17\x18\x63\xc7\x8f\x0b\x97\xc8\xe9\xae\x82\xae\x43\xd3";
+        assert_eq!(huffman::decode(&block[2..]).unwrap(), b"https://www.example.com");
+        assert_eq!(rewrite(&mut block, 0), Some(()));
+        assert_eq!(huffman::decode(&block[2..]).unwrap(), b"aabbbbbbbbbbbbbbbbbbbbb");
+        assert_eq!(rewrite(&mut block, 0), None);
+        assert_eq!(huffman::decode(b"\xff\xaf\xfd\xff").unwrap(), b"#[");
     }
 }

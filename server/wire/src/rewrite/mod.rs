@@ -5,6 +5,7 @@ pub mod authority;
 mod chunked_reader;
 mod hpack;
 mod http2_frame;
+mod huffman;
 pub mod long_uri;
 
 pub use http2_frame::PREFACE as HTTP2_PREFACE;
