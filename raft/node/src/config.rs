@@ -11,6 +11,8 @@ use raft_state::Keyring;
 use raft_state::store::{Member, MemberKind};
 use tokio::sync::watch;
 
+use crate::transport::external::ExternalTransport;
+
 /// Everything that [`Node::start`](crate::Node::start) needs.
 #[derive(Clone)]
 pub struct NodeConfig {
@@ -143,6 +145,8 @@ pub struct PeerTls {
     pub cert_pem: String,
     /// The private key of this certificate.
     pub key_pem: String,
+    /// Replaces the peer port and these certificates.
+    pub external: Option<Arc<dyn ExternalTransport>>,
 }
 
 /// The settings of heartbeats and elections. `timeouts.rs` derives the timeouts in force from them.
@@ -268,6 +272,8 @@ pub struct Autopilot {
     pub lag_entries: u64,
     /// How long a member that is being removed may go on serving.
     pub drain: Duration,
+    /// Whether every master votes once it has caught up, as in etcd. Otherwise the number of voters stays odd.
+    pub allows_even_voters: bool,
 }
 
 impl Default for Autopilot {
@@ -277,6 +283,7 @@ impl Default for Autopilot {
             dead_after: Duration::from_secs(30),
             lag_entries: 64,
             drain: Duration::from_secs(15),
+            allows_even_voters: false,
         }
     }
 }

@@ -80,6 +80,8 @@ pub use node::{Node, StateHash};
 pub use peer::headers::PROTOCOL_VERSION;
 pub use raft_status::{RaftStatus, Role};
 pub use start::StartError;
+pub use transport::external::{AdmitPeer, ExternalTransport, PeerIo};
+pub use transport::socket::set_options as set_peer_socket_options;
 
 pub use api_proto::peer::MemberTiming;
 pub use raft_log::Identity;

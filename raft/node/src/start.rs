@@ -229,6 +229,9 @@ async fn listen(config: &NodeConfig, hooks: &Hooks, revocations: &Revocations) -
     if let Some(environment) = &hooks.environment {
         return Ok(PeerListener::Environment(environment.clone()));
     }
+    if let Some(transport) = config.tls.borrow().external.clone() {
+        return Ok(PeerListener::External(transport));
+    }
     let listener = TcpListener::bind(config.peer_listen)
         .await
         .map_err(|source| StartError::Listen { address: config.peer_listen, source })?;

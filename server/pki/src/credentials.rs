@@ -91,7 +91,7 @@ impl MasterCredentials {
     /// What the peer port is served and asked with.
     pub fn peer_tls(&self) -> PeerTls {
         let CertifiedKey { cert_pem, key_pem } = self.peer.clone();
-        PeerTls { ca_pem: self.ca_pem.clone(), cert_pem, key_pem }
+        PeerTls { ca_pem: self.ca_pem.clone(), cert_pem, key_pem, external: None }
     }
 
     /// What this master asks the API of others with.

@@ -91,7 +91,7 @@ pub(crate) fn target_voters(view: &ClusterView, policy: &Autopilot) -> Option<BT
     target.extend(ready.by_ref().take(leaving.len()));
     if target.len() < 3 {
         target.extend(ready.take(3 - target.len()));
-    } else if target.len().is_multiple_of(2) {
+    } else if target.len().is_multiple_of(2) && !policy.allows_even_voters {
         match ready.next() {
             Some(one_more) => drop(target.insert(one_more)),
             None => drop(target.remove(&view.voter_to_demote(&target, policy)?)),
@@ -111,6 +111,7 @@ fn maintain_voters(
     let dead = voters.iter().find(|id| **id != view.leader && view.members[*id].silent >= policy.dead_after);
     let mut dropped = None;
     match (dead, ready) {
+        _ if policy.allows_even_voters => target.extend(ready),
         (_, [first, ..]) if voters.len().is_multiple_of(2) => drop(target.insert(*first)),
         (_, []) if voters.len().is_multiple_of(2) => {
             let one = view.voter_to_demote(voters, policy)?;

@@ -168,7 +168,7 @@ impl Peers {
         if let Some(environment) = &self.environment {
             return Ok(PeerChannel::Environment(environment.clone(), address.to_owned(), lane as usize));
         }
-        let config = tls::client_config(&self.tls.lock().borrow()).map_err(io::Error::other)?;
+        let config = tls::Connector::new(&self.tls.lock().borrow()).map_err(io::Error::other)?;
         let (ends, faults, address) = (self.ends(peer, lane), self.faults.clone(), address.to_owned());
         let timeouts = self.timeouts.clone();
         let resolver = self.resolver.clone();
@@ -181,7 +181,7 @@ impl Peers {
             let connect = async move {
                 let addresses = resolver.resolve(&address).await?;
                 let link = Link::connect(&addresses, ends, faults, timeouts).await?;
-                Box::pin(tls::connect(link.notifies(disconnected), config, &revocations)).await
+                Box::pin(config.connect(link.notifies(disconnected), &address, &revocations)).await
             };
             async move { tokio::time::timeout(CALL_TIMEOUT, connect).await? }.boxed()
         })))

@@ -9,7 +9,8 @@ use crate::certificates::certificate::{Certificate, MASTERS_GROUP, REPLICAS_GROU
 use crate::certificates::guard::Validity;
 use crate::certificates::revocations::Revocations;
 
-/// The other end of a connection to the peer port: an extension of its requests. Those of the simulator have none.
+/// The other end of a connection to the peer port: an extension of its requests. Those of the simulator and of an
+/// external transport have none.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerIdentity {
     pub(crate) ip: Option<IpAddr>,
@@ -24,7 +25,7 @@ pub(crate) struct PeerIdentity {
 impl PeerIdentity {
     /// The sender of a request.
     pub(crate) fn of<T>(request: &Request<T>) -> Option<Self> {
-        request.extensions().get().cloned()
+        request.extensions().get::<Option<Self>>()?.clone()
     }
 
     /// Checks that this peer may send messages as the member `id`.
@@ -42,7 +43,8 @@ impl PeerIdentity {
 
 /// Refuses requests with a certificate that names neither a master nor a read replica.
 pub(crate) fn require_member(request: Request<()>) -> Result<Request<()>, Status> {
-    if request.extensions().get::<PeerIdentity>().is_some_and(|peer| peer.certificate.is_member()) {
+    let connection = request.extensions().get::<Option<PeerIdentity>>();
+    if connection.is_some_and(|identity| identity.as_ref().is_none_or(|peer| peer.certificate.is_member())) {
         Ok(request)
     } else {
         Err(Status::permission_denied(format!(

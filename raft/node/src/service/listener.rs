@@ -12,8 +12,8 @@ use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
@@ -21,7 +21,6 @@ use tonic::transport::server::Connected;
 use tower::{Service, ServiceExt};
 
 use crate::certificates::certificate::Certificate;
-use crate::certificates::guard::Guarded;
 use crate::certificates::revocations::Revocations;
 use crate::config::PeerTls;
 use crate::environment::Environment;
@@ -29,6 +28,7 @@ use crate::peer::connections::MESSAGE_BYTES_MAX;
 use crate::peer::identity::{PeerIdentity, require_member};
 use crate::service::append::observe_bytes;
 use crate::service::grpc::PeerService;
+use crate::transport::external::{ExternalTransport, PeerIo};
 use crate::transport::{PING_TIME, WINDOW_BYTES, socket, tls};
 
 /// A connection without a finished TLS handshake is dropped after this time.
@@ -97,7 +97,10 @@ impl Handshake {
         let certificate = Arc::new(tls::peer_certificate(stream.get_ref().1)?);
         let (stream, validity) = self.revocations.guard(stream, &certificate);
         let is_named = self.is_named && certificate.key_hash != self.own.key_hash;
-        Ok(PeerStream { stream, identity: PeerIdentity { ip, certificate, validity, is_named } })
+        Ok(PeerStream {
+            stream: Box::new(stream),
+            identity: Some(PeerIdentity { ip, certificate, validity, is_named }),
+        })
     }
 }
 
@@ -106,14 +109,15 @@ const READ_BYTES: usize = 32 << 10;
 
 /// A connection of a peer. tonic gives each of its requests the identity.
 struct PeerStream {
-    stream: Guarded<TlsStream<BufReader<TcpStream>>>,
-    identity: PeerIdentity,
+    stream: Box<dyn PeerIo>,
+    /// `None` when an external transport has authenticated the peer.
+    identity: Option<PeerIdentity>,
 }
 
 impl Connected for PeerStream {
-    type ConnectInfo = PeerIdentity;
+    type ConnectInfo = Option<PeerIdentity>;
 
-    fn connect_info(&self) -> PeerIdentity {
+    fn connect_info(&self) -> Option<PeerIdentity> {
         self.identity.clone()
     }
 }
@@ -158,6 +162,8 @@ impl AsyncWrite for PeerStream {
 pub(crate) enum PeerListener {
     /// A socket, and the certificate to show.
     Tls(TcpListener, ServerCertificate),
+    /// The program's own listeners.
+    External(Arc<dyn ExternalTransport>),
     /// The simulator's network.
     Environment(Arc<dyn Environment>),
 }
@@ -168,8 +174,16 @@ impl PeerListener {
         let service = PeerServer::new(service)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        let (connected, incoming) = mpsc::unbounded_channel();
         match self {
-            Self::Tls(listener, certificate) => serve(listener, certificate, service, closed),
+            Self::Tls(listener, certificate) => {
+                serve(tokio::spawn(accept(listener, certificate, connected)), incoming, service, closed);
+            }
+            Self::External(transport) => {
+                // An error: this member stops.
+                let admit = move |stream| drop(connected.send(Ok(PeerStream { stream, identity: None })));
+                serve(tokio::spawn(transport.listen(Arc::new(admit))), incoming, service, closed);
+            }
             Self::Environment(environment) => environment.listen(Arc::new(move |request| {
                 let answer = service.clone().call(observe_bytes(request));
                 answer.map(|answer| answer.unwrap_or_else(|never| match never {})).boxed()
@@ -179,13 +193,11 @@ impl PeerListener {
 }
 
 fn serve(
-    listener: TcpListener,
-    certificate: ServerCertificate,
+    accepting: JoinHandle<()>,
+    incoming: mpsc::UnboundedReceiver<io::Result<PeerStream>>,
     service: PeerServer<PeerService>,
     mut closed: watch::Receiver<bool>,
 ) {
-    let (connected, incoming) = mpsc::unbounded_channel();
-    let accepting = tokio::spawn(accept(listener, certificate, connected));
     let guarded = InterceptedService::new(service, require_member).map_request(observe_bytes);
     let server = Server::builder()
         .initial_stream_window_size(WINDOW_BYTES)

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 pub(crate) mod channel;
+pub(crate) mod external;
 pub(crate) mod link;
 pub(crate) mod resolver;
 pub(crate) mod socket;

@@ -15,7 +15,7 @@ const PROBE_EVERY: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// When the connection is gone already.
-pub(crate) fn set_options(stream: &TcpStream) -> io::Result<()> {
+pub fn set_options(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(stream, true)?;
     sockopt::set_tcp_keepidle(stream, PROBE_EVERY)?;

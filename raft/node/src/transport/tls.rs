@@ -14,6 +14,7 @@ use tokio_rustls::TlsConnector;
 use crate::certificates::certificate::{Certificate, PEER_NAME};
 use crate::certificates::revocations::Revocations;
 use crate::config::PeerTls;
+use crate::transport::external::{ExternalTransport, PeerIo};
 use crate::transport::tls_channel::{self, Connection};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -44,7 +45,7 @@ pub(crate) fn server_config(tls: &PeerTls) -> Result<(Arc<ServerConfig>, Arc<Cer
 }
 
 /// The configuration of connections to other members.
-pub(crate) fn client_config(tls: &PeerTls) -> Result<Arc<ClientConfig>, Error> {
+fn client_config(tls: &PeerTls) -> Result<Arc<ClientConfig>, Error> {
     let chain = certificates(&tls.cert_pem)?;
     let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()?
@@ -60,8 +61,38 @@ pub(crate) fn peer_certificate(connection: &CommonState) -> io::Result<Certifica
     leaf.and_then(|leaf| Certificate::parse(leaf)).ok_or_else(|| io::Error::other("its certificate cannot be read"))
 }
 
+/// Secures connections to other members.
+#[derive(Clone)]
+pub(crate) enum Connector {
+    Tls(Arc<ClientConfig>),
+    External(Arc<dyn ExternalTransport>),
+}
+
+impl Connector {
+    pub(crate) fn new(tls: &PeerTls) -> Result<Self, Error> {
+        match &tls.external {
+            Some(transport) => Ok(Self::External(transport.clone())),
+            None => client_config(tls).map(Self::Tls),
+        }
+    }
+
+    pub(crate) async fn connect(
+        self,
+        stream: impl PeerIo + 'static,
+        address: &str,
+        revocations: &Revocations,
+    ) -> io::Result<Connection> {
+        match self {
+            Self::Tls(config) => connect(stream, config, revocations).await,
+            Self::External(transport) => {
+                tls_channel::handshake(transport.secure(Box::new(stream), address).await?).await
+            }
+        }
+    }
+}
+
 /// Makes the handshake with another member. One whose certificate is revoked is sent nothing: no log, and no snapshot.
-pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
+async fn connect<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     stream: S,
     config: Arc<ClientConfig>,
     revocations: &Revocations,

@@ -52,6 +52,7 @@ impl Plan {
             dead_after: Duration::from_secs(rng.between(1, 4)),
             lag_entries: 64,
             drain: Duration::from_millis(rng.between(0, 800)),
+            allows_even_voters: false,
         };
         let settings = Settings {
             seed,

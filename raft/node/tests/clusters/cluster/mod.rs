@@ -48,7 +48,7 @@ impl Authority {
         params.subject_alt_names = vec![SanType::DnsName(PEER_NAME.try_into().expect("a name"))];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate");
-        PeerTls { ca_pem: self.pem.clone(), cert_pem: certificate.pem(), key_pem: key.serialize_pem() }
+        PeerTls { ca_pem: self.pem.clone(), cert_pem: certificate.pem(), key_pem: key.serialize_pem(), external: None }
     }
 }
 
@@ -141,6 +141,7 @@ impl Cluster {
                 dead_after: Duration::from_millis(1000),
                 lag_entries: 64,
                 drain: Duration::from_millis(100),
+                allows_even_voters: false,
             },
             cluster_id: "test".to_owned(),
             nodes: (0..count).map(|_| None).collect(),
