@@ -32,13 +32,13 @@ pub fn import(file: &(impl ReadAt + ?Sized), length: u64) -> Result<Contents, Er
     })?;
     // A sub revision that no transaction reaches.
     let at = RevisionKey { revision: newest, sub: u32::MAX };
-    versions.extend(users::import(database, at)?.map(|users| (at, users)));
+    versions.extend(users::import(database, at, bytes::Bytes::new())?.map(|users| (at, users)));
     let mut contents = Contents { scalars, versions, leases: leases.into_iter().collect(), ..Contents::default() };
     contents.sort();
     Ok(contents)
 }
 
-fn leases<F: ReadAt + ?Sized>(database: &Database<'_, F>) -> Result<BTreeMap<i64, Lease>, Error> {
+pub(super) fn leases<F: ReadAt + ?Sized>(database: &Database<'_, F>) -> Result<BTreeMap<i64, Lease>, Error> {
     let mut leases = BTreeMap::new();
     database.bucket(bucket::LEASE, |at, _, value| {
         let stored = StoredLease::decode(value).map_err(|error| Error::damaged(at, error.to_string()))?;

@@ -48,7 +48,8 @@ impl<'a, F: ReadAt + ?Sized> LiveKeys<'a, F> {
             let (version, deleted) = parse_version(at, key)?;
             let key = decode(at, value)?.key;
             revision = revision.max(version.revision);
-            if deleted {
+            // `etcdutl snapshot restore --bump-revision` stores a revision without a key.
+            if deleted || key.is_empty() {
                 live.remove(&key);
             } else {
                 live.insert(key, version);
@@ -102,14 +103,14 @@ impl<'a, F: ReadAt + ?Sized> LiveKeys<'a, F> {
 }
 
 /// The version that a storage key names, and whether it is a tombstone.
-fn parse_version(at: u64, key: &[u8]) -> Result<(RevisionKey, bool), Error> {
+pub(super) fn parse_version(at: u64, key: &[u8]) -> Result<(RevisionKey, bool), Error> {
     let (revision, sub, deleted) =
         parse_revision(key).ok_or_else(|| Error::damaged(at, "a key that is no revision"))?;
     let sub = u32::try_from(sub).map_err(|_| Error::damaged(at, "a revision that cannot be"))?;
     Ok((RevisionKey { revision, sub }, deleted))
 }
 
-fn decode(at: u64, value: &[u8]) -> Result<KeyValue, Error> {
+pub(super) fn decode(at: u64, value: &[u8]) -> Result<KeyValue, Error> {
     KeyValue::decode(value).map_err(|error| Error::damaged(at, error.to_string()))
 }
 

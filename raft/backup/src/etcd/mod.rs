@@ -1,12 +1,15 @@
 //! etcd snapshots, as `etcdctl snapshot save` writes them and `etcdutl snapshot restore` reads them: a bbolt file followed by
-//! its SHA-256.
+//! its SHA-256. Also the database and the log in the data directory of a stopped etcd.
 
+mod backend;
 mod export;
 mod import;
 mod live_keys;
 mod users;
+pub mod wal;
 
 pub use crate::bbolt::read::ReadAt;
+pub use backend::Backend;
 pub use export::Export;
 pub use import::{import, is_snapshot};
 pub use live_keys::LiveKeys;

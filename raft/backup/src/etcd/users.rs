@@ -39,18 +39,20 @@ pub(super) fn export(snapshot: &Snapshot) -> Buckets {
     }
 }
 
-/// The users and roles of an etcd database as a version of the store's value; `None` when there are none.
+/// The users and roles of an etcd database as a version of the store's value; `None` when there are none. With an
+/// empty `token_key`, the first login generates one.
 ///
 /// # Errors
 /// When the database is damaged.
 pub(super) fn import<F: ReadAt + ?Sized>(
     database: &Database<'_, F>,
     at: RevisionKey,
+    token_key: Bytes,
 ) -> Result<Option<VersionRecord>, Error> {
     let damaged = |at: u64| move |error: prost::DecodeError| Error::damaged(at, error.to_string());
-    // Authentication is off after a restore, and has to be enabled again.
-    let mut store = Store { revision: 1, ..Store::default() };
+    let mut store = Store { revision: 1, token_key, ..Store::default() };
     database.bucket(AUTH, |_, key, value| {
+        store.enabled |= key == ENABLED && value == [1];
         if let (true, Ok(revision)) = (key == REVISION, value.try_into()) {
             store.revision = u64::from_be_bytes(revision);
         }
@@ -64,7 +66,7 @@ pub(super) fn import<F: ReadAt + ?Sized>(
         store.roles.push(Role::decode(value).map_err(damaged(at))?);
         Ok(())
     })?;
-    if store.users.is_empty() && store.roles.is_empty() {
+    if !store.enabled && store.users.is_empty() && store.roles.is_empty() {
         return Ok(None);
     }
     Ok(Some(VersionRecord {

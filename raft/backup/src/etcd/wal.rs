@@ -1,0 +1,234 @@
+//! etcd's write-ahead log (`member/wal`). etcd acknowledges a write before its database has it, so the log's tail counts too.
+//!
+//! A segment is named `<sequence>-<first index>.wal`. Each record follows its length in 8 bytes, is padded to 8 bytes, and has a
+//! CRC-32C of all data so far. Zeros fill the rest of the last segment. Source: etcd's `server/storage/wal`.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use prost::Message;
+
+/// The types of records.
+const METADATA: i64 = 1;
+const ENTRY: i64 = 2;
+const HARD_STATE: i64 = 3;
+const CHECKSUM: i64 = 4;
+const SNAPSHOT: i64 = 5;
+
+/// The term of the entries that add a cluster's first members. The first leader has the next.
+const BOOTSTRAP_TERM: u64 = 1;
+
+/// Why a log does not prove which writes were acknowledged.
+#[derive(Debug, thiserror::Error)]
+pub enum WalError {
+    /// A file cannot be read.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// A record is torn or altered.
+    #[error("{path} is damaged at byte {1}", path = .0.display())]
+    Damaged(PathBuf, usize),
+    /// Segments or entries are missing.
+    #[error("the log is missing, or lacks entries that the database has not applied")]
+    Incomplete,
+}
+
+/// An entry of Raft's log (`raftpb.Entry`).
+#[derive(Clone, PartialEq, Message)]
+pub struct Entry {
+    /// Whether it changes the members. Otherwise it is a request.
+    #[prost(bool, tag = "1")]
+    pub changes_members: bool,
+    /// Raft's term.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// Raft's index.
+    #[prost(uint64, tag = "3")]
+    pub index: u64,
+    /// The encoded request or change.
+    #[prost(bytes = "vec", tag = "4")]
+    pub data: Vec<u8>,
+}
+
+#[derive(Message)]
+struct Record {
+    #[prost(int64, tag = "1")]
+    kind: i64,
+    #[prost(uint32, tag = "2")]
+    crc: u32,
+    #[prost(bytes = "vec", tag = "3")]
+    data: Vec<u8>,
+}
+
+#[derive(Message)]
+struct Metadata {
+    #[prost(uint64, tag = "1")]
+    member_id: u64,
+    #[prost(uint64, tag = "2")]
+    cluster_id: u64,
+}
+
+#[derive(Message)]
+struct HardState {
+    #[prost(uint64, tag = "3")]
+    commit: u64,
+}
+
+#[derive(Message)]
+struct SnapshotMark {
+    #[prost(uint64, tag = "1")]
+    index: u64,
+    #[prost(uint64, tag = "2")]
+    term: u64,
+}
+
+#[derive(Message)]
+struct MemberChange {
+    #[prost(bytes = "vec", tag = "4")]
+    member: Vec<u8>,
+}
+
+/// The end of a member's log.
+#[derive(Debug, Default)]
+pub struct Wal {
+    /// The member's id.
+    pub member_id: u64,
+    /// The cluster's id.
+    pub cluster_id: u64,
+    /// Term and index of the last entry.
+    pub last: (u64, u64),
+    /// The entries that the database has not applied.
+    pub tail: Vec<Entry>,
+    /// The members in etcd's JSON, if the log shows that they never changed.
+    pub first_members: Vec<Vec<u8>>,
+    committed: u64,
+    crc: Option<u32>,
+}
+
+impl Wal {
+    /// Reads the log of a database that has applied the entries up to this index.
+    ///
+    /// # Errors
+    /// [`WalError`]. etcd repairs a torn last record when it starts.
+    pub fn read(directory: &Path, applied: u64) -> Result<Self, WalError> {
+        let mut segments = BTreeMap::new();
+        for file in fs::read_dir(directory)? {
+            let path = file?.path();
+            segments.extend(first_index(&path).map(|index| (path, index)));
+        }
+        let skipped = segments.values().rposition(|first| *first <= applied).unwrap_or(0);
+        let mut wal = Self::default();
+        for path in segments.into_keys().skip(skipped) {
+            wal.read_segment(&fs::read(&path)?, applied).map_err(|at| WalError::Damaged(path, at))?;
+        }
+        let needed = applied.saturating_add(1)..=wal.last.1.max(wal.committed);
+        if wal.member_id == 0 || !wal.tail.iter().map(|entry| entry.index).eq(needed) {
+            return Err(WalError::Incomplete);
+        }
+        wal.tail.retain(|entry| entry.term != BOOTSTRAP_TERM);
+        Ok(wal)
+    }
+
+    /// The error is the offset of the damage.
+    fn read_segment(&mut self, bytes: &[u8], applied: u64) -> Result<(), usize> {
+        let mut at = 0;
+        while let Some((frame, rest)) = bytes[at..].split_first_chunk::<8>()
+            && *frame != [0; 8]
+        {
+            // The highest byte has the length of the padding.
+            let length = usize::try_from(u64::from_le_bytes(*frame) & (u64::MAX >> 8)).map_err(|_| at)?;
+            let padded = rest.get(..length + usize::from(frame[7] & 7)).ok_or(at)?;
+            self.read_record(&padded[..length], applied).ok_or(at)?;
+            at += frame.len() + padded.len();
+        }
+        let zeros = [0; 4096];
+        if bytes[at..].chunks(zeros.len()).all(|chunk| zeros.starts_with(chunk)) { Ok(()) } else { Err(at) }
+    }
+
+    fn read_record(&mut self, bytes: &[u8], applied: u64) -> Option<()> {
+        let record = Record::decode(bytes).ok()?;
+        let data = &record.data[..];
+        // A segment begins with the checksum of those before it.
+        let before = self.crc.replace(record.crc).unwrap_or(record.crc);
+        if crc32c::crc32c_append(before, data) != record.crc {
+            return None;
+        }
+        match record.kind {
+            METADATA => {
+                let metadata = Metadata::decode(data).ok()?;
+                self.member_id = metadata.member_id;
+                self.cluster_id = metadata.cluster_id;
+            }
+            ENTRY => {
+                let entry = Entry::decode(data).ok()?;
+                if entry.changes_members && entry.term == BOOTSTRAP_TERM {
+                    self.first_members.push(MemberChange::decode(&entry.data[..]).ok()?.member);
+                } else if entry.changes_members {
+                    self.first_members.clear();
+                }
+                // A new leader's entry replaces those from its index on.
+                self.tail.truncate(self.tail.partition_point(|earlier| earlier.index < entry.index));
+                self.last = (entry.term, entry.index);
+                if entry.index > applied {
+                    self.tail.push(entry);
+                }
+            }
+            HARD_STATE => self.committed = HardState::decode(data).ok()?.commit,
+            SNAPSHOT => {
+                let snapshot = SnapshotMark::decode(data).ok()?;
+                // A leader's snapshot replaces the log.
+                if (snapshot.term, snapshot.index) > self.last {
+                    self.last = (snapshot.term, snapshot.index);
+                    self.tail.clear();
+                    self.first_members.clear();
+                }
+            }
+            CHECKSUM => {}
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+fn first_index(segment: &Path) -> Option<u64> {
+    let (_, index) = segment.file_name()?.to_str()?.strip_suffix(".wal")?.split_once('-')?;
+    u64::from_str_radix(index, 16).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn segment(entries: &[(u64, u64)]) -> Vec<u8> {
+        let entry = |&(term, index): &(u64, u64)| (ENTRY, Entry { term, index, ..Entry::default() }.encode_to_vec());
+        let mut bytes = Vec::new();
+        let mut crc = 0;
+        for (kind, data) in [(CHECKSUM, Vec::new())].into_iter().chain(entries.iter().map(entry)) {
+            crc = crc32c::crc32c_append(crc, &data);
+            let record = Record { kind, crc, data }.encode_to_vec();
+            bytes.extend((record.len() as u64).to_le_bytes());
+            bytes.extend(record);
+        }
+        bytes
+    }
+
+    #[test]
+    fn a_new_leaders_entries_replace_the_tail() {
+        let mut wal = Wal::default();
+        wal.read_segment(&segment(&[(2, 4), (2, 5), (2, 6), (2, 7), (3, 6)]), 4).unwrap();
+        let tail: Vec<_> = wal.tail.iter().map(|entry| (entry.term, entry.index)).collect();
+        assert_eq!(tail, [(2, 5), (3, 6)]);
+        assert_eq!(wal.last, (3, 6));
+    }
+
+    #[test]
+    fn damage_is_not_taken_for_the_end() {
+        let sound = segment(&[(2, 4), (2, 5)]);
+        let second = segment(&[(2, 4)]).len();
+        let cut = &sound[..sound.len() - 1];
+        let zeroed = [&sound[..second], &[0; 8], &sound[second + 8..]].concat();
+        for damaged in [cut, &[cut, &[9]].concat(), &zeroed] {
+            assert_eq!(Wal::default().read_segment(damaged, 0), Err(second));
+        }
+    }
+}
