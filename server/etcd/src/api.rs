@@ -9,9 +9,13 @@ use raft_state::store::{ReadLevel, Store, StoreStatus};
 use raft_state::{Command, KeyRange, Outcome, Revision, Snapshot};
 use tokio::sync::watch;
 
-use crate::auth::AuthCache;
+use crate::auth::{AuthCache, Tokens};
+use crate::cached_flag::CachedFlag;
 use crate::headers::Headers;
+use crate::history_size::HistorySize;
 use crate::local_member::LocalMember;
+use crate::metrics::{CallMetrics, Traffic};
+use crate::settings::Settings;
 use crate::status::{Code, Status};
 use crate::watch::WatchHub;
 
@@ -28,8 +32,8 @@ pub struct Options {
     pub cluster_id: String,
     /// Keys with this prefix belong to the Kubernetes API: they can be read here, but not written.
     pub read_only: Option<Bytes>,
-    /// The scheme of peer URLs: `https` or `http`.
-    pub peer_scheme: &'static str,
+    /// Limits, tokens and the quota.
+    pub settings: Settings,
 }
 
 /// The etcd v3 API of one member.
@@ -37,7 +41,13 @@ pub struct EtcdApi {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) member: Arc<dyn LocalMember>,
     pub(crate) hub: Arc<WatchHub>,
-    pub(crate) peer_scheme: &'static str,
+    pub(crate) settings: Settings,
+    pub(crate) tokens: Tokens,
+    pub(crate) has_alarm: CachedFlag,
+    pub(crate) history_size: Arc<HistorySize>,
+    pub(crate) calls: CallMetrics,
+    /// The bytes of clients' connections, which the port counts.
+    pub traffic: Arc<Traffic>,
     pub(crate) auth: AuthCache,
     read_only: Option<KeyRange>,
     stopping: watch::Sender<bool>,
@@ -51,9 +61,14 @@ impl EtcdApi {
         Arc::new(Self {
             headers: Arc::new(Headers { cluster_id, status: options.store.status() }),
             hub: WatchHub::start(&options.store),
+            history_size: HistorySize::start(&options.store, options.settings.quota_bytes),
             store: options.store,
             member: options.member,
-            peer_scheme: options.peer_scheme,
+            tokens: Tokens::new(&options.settings),
+            has_alarm: CachedFlag::new(),
+            calls: CallMetrics::new(options.settings.times_calls),
+            traffic: Arc::default(),
+            settings: options.settings,
             auth: AuthCache::new(),
             read_only: options.read_only.map(KeyRange::prefix),
             stopping: watch::Sender::new(false),
@@ -63,6 +78,11 @@ impl EtcdApi {
     /// Ends every stream, so that clients switch to another member. Calls in flight finish.
     pub fn stop(&self) {
         self.stopping.send_replace(true);
+    }
+
+    /// Whether users and their permissions are checked.
+    pub fn is_auth_enabled(&self) -> bool {
+        self.auth.is_auth_enabled(|| self.store.snapshot())
     }
 
     /// Turns true when streams must end.

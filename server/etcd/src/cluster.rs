@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use api_proto::etcd::etcdserverpb as pb;
-use raft_state::store::Member;
+use raft_state::store::{Member, MemberKind};
 
 use crate::EtcdApi;
 use crate::local_member::Membership;
@@ -98,9 +98,10 @@ impl EtcdApi {
         let message = |member: &Member| pb::Member {
             id: member.id,
             name: member.name.clone(),
-            peer_ur_ls: vec![format!("{}://{}", self.peer_scheme, member.peer_address)],
-            client_ur_ls: if member.etcd_url.is_empty() { Vec::new() } else { vec![member.etcd_url.clone()] },
-            is_learner: !member.voter,
+            peer_ur_ls: vec![format!("{}://{}", self.settings.peer_scheme, member.peer_address)],
+            client_ur_ls: member.etcd_url.split_terminator(',').map(str::to_owned).collect(),
+            // A member that is added as a voter needs no promotion.
+            is_learner: !member.voter && (member.kind != MemberKind::Master || !member.name.is_empty()),
         };
         members.iter().map(message).collect()
     }

@@ -12,13 +12,14 @@ use futures::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{Request, Response};
+use http_body_util::BodyExt;
 use panic_boundary::{Panic, Part, contain_future};
 use prost::Message;
 
 use crate::EtcdApi;
 use crate::auth::Caller;
 use crate::gateway;
-use crate::grpc::{self, Body, FrameStream, MESSAGE_MAX};
+use crate::grpc::{self, Body, FrameStream};
 use crate::health::HealthCheckRequest;
 use crate::status::{Code, Status};
 
@@ -44,7 +45,7 @@ impl EtcdApi {
             return self.grpc_call(parts, body).await;
         }
         if gateway::is_gateway(parts.uri.path()) {
-            return Box::pin(self.gateway(parts, body)).await;
+            return self.gateway(parts, body.map_err(|error| error.to_string()).boxed_unsync()).await;
         }
         let query = parts.uri.query().unwrap_or_default();
         Box::pin(self.http_endpoint(parts.uri.path(), query)).await
@@ -56,10 +57,16 @@ impl EtcdApi {
         B: http_body::Body<Data = Bytes> + Send + Unpin + 'static,
         B::Error: fmt::Display,
     {
-        if self.auth.is_auth_enabled(|| self.store.snapshot()) {
-            return Box::pin(self.guarded(parts, body)).await;
+        let call = self.calls.start(parts.uri.path());
+        let response = if self.is_auth_enabled() {
+            Box::pin(self.guarded(parts, body)).await
+        } else {
+            self.dispatch(parts, body).await
+        };
+        match call {
+            Some(call) => call.finish(response),
+            None => response,
         }
-        self.dispatch(parts, body).await
     }
 
     /// Answers a gRPC call whose permissions are checked. Streams check each of their requests themselves.
@@ -111,6 +118,7 @@ impl EtcdApi {
             let caught_up = tokio::time::timeout_at(deadline.into(), status.wait_for(|status| !status.is_catching_up));
             let has_caught_up = matches!(caught_up.await, Ok(Ok(_)));
             api.auth.expire();
+            api.has_alarm.expire();
             (!has_caught_up).then(|| error_response(is_grpc, &failure))
         };
         is_call.then(|| held.boxed())
@@ -131,7 +139,7 @@ impl EtcdApi {
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
-        self.put(grpc::decode(grpc::unary(body, MESSAGE_MAX).await?)?, deadline).await
+        self.put(grpc::decode(grpc::unary(body, self.settings.message_max()).await?)?, deadline).await
     }
 
     async fn call_range<B>(self: &Arc<Self>, body: B, deadline: Instant) -> Result<Response<Body>, Status>
@@ -139,7 +147,7 @@ impl EtcdApi {
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
-        let request: pb::RangeRequest = grpc::decode(grpc::unary(body, MESSAGE_MAX).await?)?;
+        let request: pb::RangeRequest = grpc::decode(grpc::unary(body, self.settings.message_max()).await?)?;
         if request.range_end.is_empty() {
             return Ok(grpc::unary_response(self.range(request, deadline).await));
         }
@@ -156,7 +164,7 @@ impl EtcdApi {
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
-        self.txn(grpc::decode(grpc::unary(body, MESSAGE_MAX).await?)?, deadline).await
+        self.txn(grpc::decode(grpc::unary(body, self.settings.message_max()).await?)?, deadline).await
     }
 
     async fn call_other<B>(
@@ -182,7 +190,7 @@ impl EtcdApi {
             }
             _ => {}
         }
-        let message = RawMessage(grpc::unary(body, MESSAGE_MAX).await?);
+        let message = RawMessage(grpc::unary(body, self.settings.message_max()).await?);
         let call: BoxFuture<'_, Result<Response<Body>, Status>> = match service {
             "etcdserverpb.KV" => Box::pin(self.kv_call(method, message, deadline)),
             "etcdserverpb.Lease" => Box::pin(self.lease_call(method, message, deadline)),
@@ -242,7 +250,7 @@ impl EtcdApi {
             "Status" => unary(Ok(self.status())),
             "Hash" => unary(Ok(self.hash())),
             "HashKV" => unary(self.hash_kv(message.parse()?, deadline).await),
-            "Alarm" => unary(self.alarm(&message.parse()?)),
+            "Alarm" => unary(self.alarm(message.parse()?, deadline).await),
             // Compaction frees the space itself.
             "Defragment" => unary(Ok(pb::DefragmentResponse { header: None })),
             "Snapshot" => Ok(self.stream(self.snapshot())),

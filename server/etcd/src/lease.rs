@@ -21,9 +21,9 @@ use crate::messages::signed;
 use crate::status::{Code, Status};
 
 /// The longest time to live: etcd's.
-const TTL_MAX_S: i64 = 9_000_000_000;
+pub(crate) const TTL_MAX_S: i64 = 9_000_000_000;
 /// The shortest time to live, to which lower ones are raised: that of etcd with its default election timeout.
-const TTL_MIN_S: i64 = 2;
+pub(crate) const TTL_MIN_S: i64 = 2;
 /// The most renewals in one request to the leader: enough for all that arrive together, with a bounded size.
 const RENEWALS_MAX: usize = 4096;
 
@@ -36,6 +36,7 @@ impl EtcdApi {
         if request.ttl > TTL_MAX_S {
             return Err(Status::LEASE_TTL_TOO_LARGE);
         }
+        self.check_alarms(true, deadline).await?;
         let ttl = request.ttl.max(TTL_MIN_S);
         if request.id < 0 && !self.member.is_upgraded() {
             return Err(Status::new(
@@ -115,9 +116,10 @@ impl EtcdApi {
         B: http_body::Body<Data = Bytes> + Send + Unpin + 'static,
         B::Error: fmt::Display,
     {
+        let (caller, bytes_max) = self.stream_caller(caller);
         Box::new(KeepAliveStream {
             api: self.clone(),
-            requests: Requests::new(body, self.message_max(&caller)),
+            requests: Requests::new(body, bytes_max),
             needs_leader,
             caller,
             renewal: None,

@@ -12,8 +12,10 @@
 //!   memory and slows down nobody else;
 //! - a progress notification is sent after every event up to its revision.
 
+mod alarms;
 mod api;
 mod auth;
+mod cached_flag;
 mod cluster;
 mod concurrency;
 mod dispatch;
@@ -21,20 +23,26 @@ mod gateway;
 mod grpc;
 mod headers;
 mod health;
+mod history_size;
 mod http_endpoints;
 mod kv;
 mod lease;
 mod local_member;
 mod maintenance;
 mod messages;
+pub mod metrics;
+mod replay;
+mod settings;
 mod snapshot;
 pub mod status;
 mod watch;
 
 pub use api::{EtcdApi, Options};
-pub use auth::Certified;
+pub use auth::{Certified, CommonName};
 pub use grpc::Body;
 pub use local_member::{LocalMember, Membership};
+pub use replay::{ReplayError, replay};
+pub use settings::{JwtKeys, Settings};
 pub use status::{Code, Status};
 
 /// The version of etcd's API, in the responses of `Status` and `/version`: clients choose features by it.

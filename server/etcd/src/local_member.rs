@@ -1,18 +1,16 @@
-//! The interface to the local member beyond its store: disk, memory, leadership and membership.
+//! The interface to the local member beyond its store: metrics, leadership and membership.
 
 use std::time::Instant;
 
 use raft_state::store::{BoxFuture, Member};
 
 use crate::Status;
+use crate::metrics::MetricsPage;
 
 /// The local member, for the Maintenance and Cluster services.
 pub trait LocalMember: Send + Sync + 'static {
-    /// Bytes of the log, state and snapshots on disk.
-    fn disk_bytes(&self) -> u64;
-
-    /// Resident memory of this process, in bytes.
-    fn memory_bytes(&self) -> u64;
+    /// Writes the metrics of Raft, the disk and the process.
+    fn write_metrics(&self, _page: &mut MetricsPage) {}
 
     /// Transfers the leadership to another voter, and waits until it leads. Called on the leader only.
     ///

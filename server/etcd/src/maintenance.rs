@@ -1,40 +1,26 @@
-//! The service `etcdserverpb.Maintenance`, without the snapshot: status, hashes, alarms, leadership.
+//! The service `etcdserverpb.Maintenance`, without snapshots and alarms: status, hashes, leadership.
 
 use std::time::Instant;
 
 use api_proto::etcd::etcdserverpb as pb;
-use pb::alarm_request::AlarmAction;
 use pb::downgrade_request::DowngradeAction;
-use raft_state::store::memory_budget::MemoryUsage;
-use raft_state::store::{PastRead, RefusalReason, StoreStatus, WriteRefusal};
+use raft_state::store::PastRead;
 use raft_state::{KeyRange, Snapshot};
 
 use crate::messages::signed;
 use crate::status::{Code, Status};
 use crate::{API_VERSION, CLUSTER_VERSION, EtcdApi};
 
-/// The alarm that is raised while writes are refused. This member reports it, also for another member's disk.
-fn alarms(status: &StoreStatus, memory: Option<MemoryUsage>) -> Vec<pb::AlarmMember> {
-    let kind = |refusal: &WriteRefusal| match refusal.reason {
-        RefusalReason::NoSpace => pb::AlarmType::Nospace,
-        RefusalReason::Diverged => pb::AlarmType::Corrupt,
-    };
-    let full = memory.is_some_and(MemoryUsage::is_full).then_some(pb::AlarmType::Nospace);
-    let raised = status.refusal.as_ref().map(kind).or(full);
-    raised.into_iter().map(|alarm| pb::AlarmMember { member_id: status.id, alarm: alarm.into() }).collect()
-}
-
 impl EtcdApi {
     pub(crate) fn status(&self) -> pb::StatusResponse {
         let status = self.store_status().borrow().clone();
-        let size = signed(self.member.disk_bytes());
-        let memory = self.store.memory_usage();
+        let size = signed(self.database_bytes());
         let mut errors = match status.leader {
             Some(_) => Vec::new(),
             None => vec![Status::NO_LEADER.message.into_owned()],
         };
         // etcd's text of an alarm, with its trailing blank.
-        let raised = alarms(&status, memory).into_iter();
+        let raised = self.alarms().into_iter();
         errors
             .extend(raised.map(|alarm| format!("memberID:{} alarm:{} ", alarm.member_id, alarm.alarm().as_str_name())));
         pb::StatusResponse {
@@ -50,7 +36,7 @@ impl EtcdApi {
             db_size_in_use: size,
             is_learner: status.members.iter().any(|member| member.id == status.id && !member.voter),
             storage_version: CLUSTER_VERSION.to_owned(),
-            db_size_quota: memory.map_or(0, |memory| signed(memory.budget_bytes)),
+            db_size_quota: signed(self.quota_bytes()),
             downgrade_info: Some(pb::DowngradeInfo::default()),
         }
     }
@@ -81,24 +67,6 @@ impl EtcdApi {
             compact_revision: if compacted == 0 { -1 } else { signed(compacted) },
             hash_revision: signed(revision),
         })
-    }
-
-    /// Lists alarms. The members themselves raise and clear them; a client cannot.
-    pub(crate) fn alarm(&self, request: &pb::AlarmRequest) -> Result<pb::AlarmResponse, Status> {
-        match request.action() {
-            AlarmAction::Get => {
-                let memory = self.store.memory_usage();
-                let alarms = alarms(&self.store_status().borrow(), memory);
-                Ok(pb::AlarmResponse { header: Some(self.current_header()), alarms })
-            }
-            AlarmAction::Deactivate => {
-                Ok(pb::AlarmResponse { header: Some(self.current_header()), alarms: Vec::new() })
-            }
-            AlarmAction::Activate => Err(Status::new(
-                Code::FailedPrecondition,
-                "etcdserver: alarms are raised by the members themselves, none can be set",
-            )),
-        }
     }
 
     pub(crate) async fn move_leader(
@@ -147,29 +115,4 @@ async fn keyspace_hash(state: Snapshot) -> Result<u32, Status> {
 fn fold_hash(hash: u128) -> u32 {
     let halves = hash ^ (hash >> 64);
     u32::try_from((halves ^ (halves >> 32)) & u128::from(u32::MAX)).expect("32 bits")
-}
-
-#[cfg(test)]
-mod tests {
-    use raft_state::store::{ProposeError, Rejection};
-
-    use super::*;
-
-    #[test]
-    fn refused_writes_raise_an_alarm_and_return_etcds_error() {
-        let check = |reason: RefusalReason, alarm: &str, code: Code, text: &str| {
-            let refusal = WriteRefusal { reason, message: "why".to_owned() };
-            let status = StoreStatus { id: 7, refusal: Some(refusal.clone()), ..StoreStatus::default() };
-            let raised = alarms(&status, None);
-            assert!(raised.len() == 1 && raised[0].member_id == 7, "{raised:?}");
-            assert_eq!(raised[0].alarm().as_str_name(), alarm);
-            let status = Status::from(ProposeError::NotApplied(Rejection::ReadOnly(refusal)));
-            assert_eq!((status.code, &*status.message), (code, text));
-        };
-        check(RefusalReason::NoSpace, "NOSPACE", Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded");
-        check(RefusalReason::Diverged, "CORRUPT", Code::DataLoss, "etcdserver: corrupt cluster");
-        let using = |used_bytes| alarms(&StoreStatus::default(), Some(MemoryUsage { used_bytes, budget_bytes: 10 }));
-        assert!(using(9).is_empty());
-        assert_eq!(using(10)[0].alarm(), pb::AlarmType::Nospace);
-    }
 }

@@ -73,6 +73,7 @@ known! {
     ROOT_ROLE_MISSING = FailedPrecondition, "etcdserver: root user does not have root role";
     AUTH_FAILED = InvalidArgument, "etcdserver: authentication failed, invalid user ID or password";
     INVALID_AUTH_TOKEN = Unauthenticated, "etcdserver: invalid auth token";
+    AUTH_OLD_REVISION = InvalidArgument, "etcdserver: revision of auth store is old";
     PERMISSION_DENIED = PermissionDenied, "etcdserver: permission denied";
     USER_EMPTY = InvalidArgument, "etcdserver: user name is empty";
     USER_EXISTS = FailedPrecondition, "etcdserver: user name already exists";

@@ -1,39 +1,130 @@
-//! The member behind etcd's API: its sizes, its leadership and its membership.
+//! The member behind etcd's API: its metrics, its leadership and its membership.
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
-use std::time::Instant;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
+use anyhow::{Result, ensure};
 use bytes::Bytes;
-use raft_node::{AdminError, Feature, Node};
-use raft_state::store::{self, BoxFuture, MemberKind, Store};
-use server_etcd::{Code, EtcdApi, LocalMember, Membership, Status};
-use trireme_process::units;
+use futures::future::LocalBoxFuture;
+use raft_node::{AdminError, Feature, Identity, Node, Revocations};
+use raft_state::store::{self, BoxFuture, MemberKind};
+use server_etcd::metrics::MetricsPage;
+use server_etcd::{Code, EtcdApi, LocalMember, Membership, Settings, Status};
+use tokio::sync::watch;
+use trireme_endpoints::monitoring::report_memory_limit;
+use trireme_etcd_port::EtcdPort;
+use trireme_process::{shutdown, systemd, units};
 
-/// The API of a member. Beside Kubernetes' API the objects of that API are for reading only.
-pub fn api(store: Arc<dyn Store>, member: EtcdMember, cluster_id: String, registry_is_free: bool) -> Arc<EtcdApi> {
+use crate::exit::{self, ExitReason};
+use crate::readiness;
+use crate::tasks::Tasks;
+
+/// How long a removed member tries to report that it has stopped. The others remove it without that, too.
+const LEAVE_LIMIT: Duration = Duration::from_secs(5);
+
+/// Writes more metrics.
+pub type MetricsWriter = Box<dyn Fn(&mut MetricsPage) + Send + Sync>;
+
+/// The API of a master. Beside Kubernetes' API the objects of that API are for reading only.
+pub(crate) fn api(node: &Arc<Node>, registry_is_free: bool) -> Arc<EtcdApi> {
     let read_only = (!registry_is_free).then(|| Bytes::from_static(b"/registry/"));
-    let member = Arc::new(member);
-    EtcdApi::new(server_etcd::Options { store, member, cluster_id, read_only, peer_scheme: "https" })
+    EtcdMember { node: node.clone(), more_metrics: None }.into_api(read_only, Settings::default())
+}
+
+/// Refuses to start an empty store in a directory that has the data of etcd or of `trireme etcd`.
+pub(crate) fn check_data_dir(directory: &Path) -> Result<()> {
+    let is_etcds = ["member/snap", "member/wal", "trireme/identity"].iter().any(|name| directory.join(name).exists());
+    ensure!(
+        !is_etcds || Identity::read(directory)?.is_some(),
+        "{} has etcd's data: serve it with `trireme etcd` and etcd's flags, or choose another --data-dir",
+        directory.display()
+    );
+    Ok(())
+}
+
+/// Serves only etcd's API, until `stop` turns true or the cluster removes the member. Then it stops the member.
+pub fn serve(
+    node: Arc<Node>,
+    ports: Vec<EtcdPort>,
+    settings: Settings,
+    more_metrics: MetricsWriter,
+    mut stop: watch::Receiver<bool>,
+) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let api = EtcdMember { node: node.clone(), more_metrics: Some(more_metrics) }.into_api(None, settings);
+        let mut tasks = Tasks::default();
+        tasks.spawn_background(report_memory_limit(node.metrics().clone()));
+        tasks.spawn_background(readiness::notify_systemd(node.clone(), None));
+        for port in ports {
+            tasks.spawn_server(|stop| port.serve(api.clone(), Revocations::default(), None, stop));
+        }
+        let reason = tokio::select! {
+            () = shutdown::requested(&mut stop) => ExitReason::Signal,
+            reason = exit::removal(&node) => reason,
+        };
+        systemd::stopping();
+        tasks.shut_down(&node).await?;
+        if reason == ExitReason::Leaving {
+            let _ = node.leave(Instant::now() + LEAVE_LIMIT).await;
+        }
+        if reason != ExitReason::Signal {
+            tracing::warn!(
+                "the member has been permanently removed from the cluster: empty its data directory before adding it again"
+            );
+        }
+        node.shutdown().await;
+        Ok(())
+    })
 }
 
 /// The member behind the port.
-pub struct EtcdMember {
-    /// The Raft node.
-    pub node: Arc<Node>,
-    /// Holds log, state and snapshots.
-    pub data_dir: PathBuf,
+struct EtcdMember {
+    node: Arc<Node>,
+    more_metrics: Option<MetricsWriter>,
+}
+
+impl EtcdMember {
+    fn into_api(self, read_only: Option<Bytes>, settings: Settings) -> Arc<EtcdApi> {
+        let store = self.node.clone();
+        let cluster_id = store.cluster_id().to_owned();
+        EtcdApi::new(server_etcd::Options { store, member: Arc::new(self), cluster_id, read_only, settings })
+    }
 }
 
 impl LocalMember for EtcdMember {
-    fn disk_bytes(&self) -> u64 {
-        folder_bytes(&self.data_dir)
-    }
-
-    fn memory_bytes(&self) -> u64 {
+    fn write_metrics(&self, page: &mut MetricsPage) {
+        let metrics = self.node.metrics();
+        let raft = self.node.raft_status();
+        page.counter(
+            "etcd_server_leader_changes_seen_total",
+            "Changes of leader.",
+            metrics.leader_changes.load(Relaxed),
+        );
+        page.counter(
+            "etcd_server_proposals_failed_total",
+            "Proposals that timed out.",
+            metrics.propose_timeouts.load(Relaxed),
+        );
+        page.gauge("etcd_server_proposals_committed_total", "The committed log index.", raft.committed_index);
+        page.gauge(
+            "etcd_server_proposals_pending",
+            "Log entries not yet committed.",
+            raft.last_index.saturating_sub(raft.committed_index),
+        );
+        for (name, help, durations) in [
+            ("etcd_disk_wal_fsync_duration_seconds", "Syncs of the log.", &metrics.fsync_us),
+            ("etcd_disk_backend_commit_duration_seconds", "Applying a batch of entries.", &metrics.apply_us),
+        ] {
+            page.family(name, "histogram", help).durations("", &durations.buckets(), durations.sum());
+        }
         let pages = std::fs::read_to_string("/proc/self/statm").ok();
         let resident = pages.and_then(|text| text.split(' ').nth(1)?.parse::<u64>().ok());
-        resident.unwrap_or(0) * units::page_bytes()
+        page.gauge("process_resident_memory_bytes", "Bytes of memory.", resident.unwrap_or(0) * units::page_bytes());
+        if let Some(write) = &self.more_metrics {
+            write(page);
+        }
     }
 
     fn move_leader(&self, to: u64, deadline: Instant) -> BoxFuture<'_, Result<(), Status>> {
@@ -113,15 +204,4 @@ fn failed(error: &AdminError, refused: Status) -> Status {
         AdminError::DeadlineExceeded(_) => Status::TIMEOUT,
         AdminError::Stopping => Status::STOPPED,
     }
-}
-
-/// The size of a folder's files. Files come and go meanwhile: one that is gone counts nothing.
-fn folder_bytes(folder: &std::path::Path) -> u64 {
-    let Ok(entries) = std::fs::read_dir(folder) else { return 0 };
-    let size = |entry: std::fs::DirEntry| match entry.metadata() {
-        Ok(metadata) if metadata.is_dir() => folder_bytes(&entry.path()),
-        Ok(metadata) => metadata.len(),
-        Err(_) => 0,
-    };
-    entries.filter_map(Result::ok).map(size).sum()
 }

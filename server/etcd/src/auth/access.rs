@@ -9,8 +9,9 @@ use bytes::Bytes;
 use pb::request_op::Request;
 use raft_state::{KeyRange, RangeEnd, Snapshot};
 
-use super::caller::{self, Caller};
+use super::caller::Caller;
 use super::roles::{self, ROOT};
+use super::tokens::{Tokens, find_user, now_s};
 use crate::status::Status;
 
 /// The permissions of a caller, at a state of users and roles.
@@ -22,15 +23,24 @@ pub(crate) enum Access {
 impl Access {
     /// # Errors
     /// When the caller is unknown, or the token invalid.
-    pub(super) fn new(store: Arc<Store>, caller: &Caller) -> Result<Self, Status> {
+    pub(super) fn new(store: Arc<Store>, caller: &Caller, tokens: &Tokens) -> Result<Self, Status> {
         if !store.enabled {
             return Ok(Self::Everything);
         }
-        let user = match caller {
+        let name = match caller {
             Caller::Certified => return Ok(Self::Everything),
             Caller::Unknown => return Err(Status::USER_EMPTY),
-            Caller::Token(token) => caller::verify(&store, token)?.clone(),
+            Caller::Named(name) => name.as_bytes().to_vec(),
+            Caller::Token(token) => tokens.verify(&store, token, false, now_s())?,
+            Caller::StreamToken(token) => tokens.verify(&store, token, true, now_s())?,
         };
+        Self::of_user(store, &name)
+    }
+
+    /// # Errors
+    /// When there is no such user.
+    pub(crate) fn of_user(store: Arc<Store>, name: &[u8]) -> Result<Self, Status> {
+        let user = find_user(&store, name).ok_or(Status::PERMISSION_DENIED)?.clone();
         let is_root = user.roles.iter().any(|role| role == ROOT);
         Ok(if is_root { Self::Everything } else { Self::Of(store, user) })
     }
@@ -85,7 +95,7 @@ impl Access {
     }
 
     /// Checks both branches, whichever is executed.
-    pub(super) fn txn(&self, request: &pb::TxnRequest, state: &Snapshot) -> Result<(), Status> {
+    pub(crate) fn txn(&self, request: &pb::TxnRequest, state: &Snapshot) -> Result<(), Status> {
         for compare in &request.compare {
             self.read(&compare.key, &compare.range_end)?;
         }

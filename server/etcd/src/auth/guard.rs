@@ -16,7 +16,7 @@ use super::caller::Caller;
 use crate::EtcdApi;
 use crate::concurrency::keys_of;
 use crate::dispatch::RawMessage;
-use crate::grpc::{self, Body, MESSAGE_MAX};
+use crate::grpc::{self, Body};
 use crate::status::Status;
 
 /// The largest message of a caller who is not known: a name with a password, or the keys of a watch.
@@ -30,15 +30,20 @@ impl EtcdApi {
     pub(crate) fn access(&self, caller: &Caller, state: &Snapshot) -> Result<Access, Status> {
         match caller {
             Caller::Certified => Ok(Access::Everything),
-            caller => Access::new(self.auth.at(state)?, caller),
+            caller => Access::new(self.auth.at(state)?, caller, &self.tokens),
         }
     }
 
-    /// The largest message of a stream. Each of its requests is answered by itself, also when the caller is unknown.
-    pub(crate) fn message_max(&self, caller: &Caller) -> usize {
-        let is_known =
-            !self.auth.is_auth_enabled(|| self.store.snapshot()) || self.access(caller, &self.store.snapshot()).is_ok();
-        if is_known { MESSAGE_MAX } else { UNKNOWN_MESSAGE_MAX }
+    /// The caller of a new stream, and its largest message. Each request is answered by itself, also when the caller is unknown.
+    pub(crate) fn stream_caller(&self, caller: Caller) -> (Caller, usize) {
+        let bytes_max = self.settings.message_max();
+        let state = self.store.snapshot();
+        let is_enabled = self.auth.at(&state).map_or(true, |users| users.enabled);
+        match (self.access(&caller, &state), caller) {
+            (Ok(_), Caller::Token(token)) if is_enabled => (Caller::StreamToken(token), bytes_max),
+            (Ok(_), caller) => (caller, bytes_max),
+            (Err(_), caller) => (caller, UNKNOWN_MESSAGE_MAX),
+        }
     }
 
     /// Answers a call if its caller has permission. Users are read as linearizably as the keys of the call: a permission that
@@ -56,10 +61,12 @@ impl EtcdApi {
         let (caller, deadline) = (Caller::of(&parts), crate::api::deadline(grpc::timeout(&parts.headers)));
         let checked = async {
             let bytes_max = match self.access(&caller, &self.store.snapshot()) {
-                Ok(_) => MESSAGE_MAX,
+                Ok(_) => self.settings.message_max(),
                 Err(_) if is_open(path) => UNKNOWN_MESSAGE_MAX,
                 // Another member may have issued the token a moment ago.
-                Err(_) => self.access(&caller, &self.latest(false, deadline).await?).map(|_| MESSAGE_MAX)?,
+                Err(_) => {
+                    self.access(&caller, &self.latest(false, deadline).await?).map(|_| self.settings.message_max())?
+                }
             };
             let message = grpc::unary(body, bytes_max).await?;
             let state = self.latest(is_stale(path, &message), deadline).await?;

@@ -1,7 +1,7 @@
 //! The service `etcdserverpb.Auth`: users, roles, and permissions on keys.
 //!
 //! While authentication is disabled, users and roles are stored but not checked. Once it is enabled, each call is checked
-//! against the users at that moment ([`guard`]). A client certificate of the cluster permits everything, in both cases.
+//! against the users at that moment ([`guard`]). An administrator's certificate permits everything, in both cases.
 
 mod access;
 mod cache;
@@ -10,16 +10,20 @@ mod guard;
 mod password;
 mod roles;
 mod store;
+mod tokens;
 mod users;
 
 use std::time::Instant;
 
+use api_proto::etcd::authpb::Store;
 use api_proto::etcd::etcdserverpb as pb;
 use http::Response;
 
-pub(crate) use cache::AuthCache;
+pub(crate) use access::Access;
+pub(crate) use cache::{AuthCache, read as read_users};
 pub(crate) use caller::Caller;
-pub use caller::Certified;
+pub use caller::{Certified, CommonName};
+pub(crate) use tokens::Tokens;
 
 use self::roles::ROOT;
 use crate::EtcdApi;
@@ -69,15 +73,12 @@ impl EtcdApi {
         if !self.member.is_upgraded() {
             return Err(NOT_YET);
         }
-        let token_key: [u8; 32] = rand::random();
         let header = self.change_users(deadline, |store| {
             let root = users::find(store, ROOT).map_err(|_| Status::ROOT_USER_MISSING)?;
             if !root.roles.iter().any(|role| role == ROOT) {
                 return Err(Status::ROOT_ROLE_MISSING);
             }
-            if store.token_key.is_empty() {
-                store.token_key = token_key.to_vec().into();
-            }
+            generate_token_key(store);
             Ok(!std::mem::replace(&mut store.enabled, true))
         });
         Ok(pb::AuthEnableResponse { header: header.await? })
@@ -93,17 +94,33 @@ impl EtcdApi {
         request: pb::AuthenticateRequest,
         deadline: Instant,
     ) -> Result<pb::AuthenticateResponse, Status> {
-        let (users, header) = self.users(deadline).await?;
+        let (mut users, header) = self.users(deadline).await?;
         if !users.enabled {
             return Err(Status::AUTH_NOT_ENABLED);
+        }
+        // etcd's snapshots have no key.
+        if users.token_key.is_empty() {
+            self.change_users(deadline, |store| Ok(generate_token_key(store))).await?;
+            users = self.users(deadline).await?.0;
         }
         let user = users.users.iter().find(|user| user.name == request.name);
         let hash = user.map(|user| user.password.clone()).unwrap_or_default();
         // The check also runs for an unknown user, so that the response time does not reveal which users exist.
-        let is_right = password::verify(request.password, hash).await?;
+        let is_right = password::verify(request.password, hash, self.settings.bcrypt_cost).await?;
         match user {
-            Some(user) if is_right => Ok(pb::AuthenticateResponse { header, token: caller::issue(&users, user) }),
+            Some(user) if is_right => {
+                Ok(pb::AuthenticateResponse { header, token: self.tokens.issue(&users, user, tokens::now_s())? })
+            }
             _ => Err(Status::AUTH_FAILED),
         }
     }
+}
+
+/// Generates the key of tokens if it is missing. Returns whether it was.
+fn generate_token_key(store: &mut Store) -> bool {
+    let is_missing = store.token_key.is_empty();
+    if is_missing {
+        store.token_key = rand::random::<[u8; 32]>().to_vec().into();
+    }
+    is_missing
 }

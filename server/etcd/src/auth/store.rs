@@ -33,10 +33,14 @@ impl EtcdApi {
         loop {
             let state = self.latest(false, deadline).await?;
             let mut store = read(&state)?;
+            let was_enabled = store.enabled;
             if !change(&mut store)? {
                 return Ok(Some(self.header(state.revision())));
             }
-            store.revision += 1;
+            // As in etcd, enabling does not count: JSON Web Tokens that were signed in advance name the revision.
+            if was_enabled || !store.enabled {
+                store.revision += 1;
+            }
             let key = Bytes::from_static(RESERVED_KEY);
             let before = state.get(RESERVED_KEY).map_or(0, |entry| signed(entry.mod_revision));
             let operand = Operand::ModRevision(before);

@@ -36,7 +36,7 @@ impl EtcdApi {
         }
         let password = match has_no_password(options.as_ref()) {
             true => Bytes::new(),
-            false => password::hash(password).await?,
+            false => password::hash(password, self.settings.bcrypt_cost).await?,
         };
         let user = User {
             name: Bytes::from(name.clone()),
@@ -94,7 +94,7 @@ impl EtcdApi {
         // As in etcd, an empty password disables authentication by password.
         let hash = match request.password.is_empty() {
             true => Bytes::new(),
-            false => password::hash(request.password).await?,
+            false => password::hash(request.password, self.settings.bcrypt_cost).await?,
         };
         let header = self.change_users(deadline, |store| {
             let user = find(store, &request.name)?;

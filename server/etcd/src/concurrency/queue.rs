@@ -183,7 +183,7 @@ impl EtcdApi {
         }
         Requests::new(
             self.stream(self.watch(Full::new(requests.freeze()), false, Caller::Certified)).into_body(),
-            grpc::MESSAGE_MAX,
+            usize::MAX,
         )
     }
 

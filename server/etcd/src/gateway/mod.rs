@@ -10,20 +10,26 @@ mod requests;
 mod responses;
 mod routes;
 
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, ORIGIN};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Request, Response};
+use http_body::Frame;
+use http_body_util::StreamBody;
+use http_body_util::combinators::UnsyncBoxBody;
 
 use crate::EtcdApi;
-use crate::auth::Certified;
 use crate::grpc::Body;
 use crate::status::{Code, Status};
 
 pub(crate) use responses::error_response;
+
+type JsonBody = UnsyncBoxBody<Bytes, String>;
 
 /// The prefix of headers that become metadata of the gRPC call.
 const METADATA_PREFIX: &str = "grpc-metadata-";
@@ -34,15 +40,30 @@ pub(crate) fn is_gateway(path: &str) -> bool {
 }
 
 impl EtcdApi {
+    /// Answers a call whose requests are the messages of a WebSocket. Each frame of the response is one message.
+    pub fn websocket_call(
+        self: Arc<Self>,
+        mut parts: Parts,
+        messages: BoxStream<'static, Bytes>,
+    ) -> BoxFuture<'static, Response<Body>> {
+        let takes_stream = routes::find(parts.uri.path()).is_some_and(|route| route.takes_stream);
+        let frames = messages.take(if takes_stream { usize::MAX } else { 1 }).map(|text| Ok(Frame::data(text)));
+        parts.method = Method::POST;
+        self.gateway(parts, UnsyncBoxBody::new(StreamBody::new(frames)))
+    }
+
+    /// The longest JSON of a request: bytes take a third more in base64, and field names are added.
+    pub fn json_bytes_max(&self) -> usize {
+        2 * self.settings.message_max()
+    }
+
     /// Answers a JSON request.
-    pub(crate) async fn gateway<B>(self: Arc<Self>, parts: Parts, body: B) -> Response<Body>
-    where
-        B: http_body::Body<Data = Bytes> + Send + Unpin + 'static,
-        B::Error: fmt::Display,
-    {
-        // The prefix of etcd 3.3.
-        let path = parts.uri.path().replacen("/v3beta/", "/v3/", 1);
-        let Some(route) = routes::find(&path) else {
+    pub(crate) fn gateway(self: Arc<Self>, parts: Parts, body: JsonBody) -> BoxFuture<'static, Response<Body>> {
+        Box::pin(self.translate(parts, body))
+    }
+
+    async fn translate(self: Arc<Self>, parts: Parts, body: JsonBody) -> Response<Body> {
+        let (true, Some(route)) = (self.settings.has_gateway, routes::find(parts.uri.path())) else {
             return error_response(&Status::new(Code::NotFound, "Not Found"));
         };
         if parts.method != Method::POST {
@@ -52,12 +73,10 @@ impl EtcdApi {
             let text = "etcdserver: permission denied: pages of other sites may not use this API";
             return error_response(&Status::new(Code::PermissionDenied, text));
         }
-        let (body, request_error) = requests::JsonRequestBody::new(body, route);
+        let (body, request_error) = requests::JsonRequestBody::new(body, route, self.json_bytes_max());
         let mut request = Request::post(&*route.call).body(body).expect("the path of a call");
         *request.headers_mut() = metadata(&parts.headers);
-        if let Some(certified) = parts.extensions.get::<Certified>() {
-            request.extensions_mut().insert(*certified);
-        }
+        *request.extensions_mut() = parts.extensions;
         let (parts, body) = request.into_parts();
         let response = self.grpc_call(parts, body).await;
         responses::into_json(response, route, request_error).await

@@ -11,11 +11,8 @@ use prost_reflect::MessageDescriptor;
 
 use super::json;
 use super::routes::Route;
-use crate::grpc::{self, MESSAGE_MAX};
+use crate::grpc;
 use crate::status::{Code, Status};
-
-/// The longest JSON of a message: bytes take a third more in base64, and field names are added.
-const TEXT_MAX: usize = 2 * MESSAGE_MAX;
 
 /// The error in a request's JSON, once it is found.
 pub(super) type RequestError = Arc<OnceLock<Status>>;
@@ -27,6 +24,7 @@ pub(super) struct JsonRequestBody<B> {
     /// Whether the client sends a stream: then each message is passed on as soon as it is complete.
     is_stream: bool,
     text: BytesMut,
+    text_max: usize,
     /// Whether the text may contain a complete message that is not parsed yet.
     has_unparsed: bool,
     has_ended: bool,
@@ -35,13 +33,14 @@ pub(super) struct JsonRequestBody<B> {
 }
 
 impl<B> JsonRequestBody<B> {
-    pub(super) fn new(body: B, route: &Route) -> (Self, RequestError) {
+    pub(super) fn new(body: B, route: &Route, text_max: usize) -> (Self, RequestError) {
         let request_error = RequestError::default();
         let frames = Self {
             body,
             kind: route.input.clone(),
             is_stream: route.takes_stream,
             text: BytesMut::new(),
+            text_max,
             has_unparsed: false,
             has_ended: false,
             has_sent: false,
@@ -81,8 +80,8 @@ impl<B> JsonRequestBody<B> {
     }
 
     fn append(&mut self, data: &Bytes) -> Result<(), Status> {
-        if self.text.len() + data.len() > TEXT_MAX {
-            let text = format!("grpc: received message larger than max (above {TEXT_MAX} bytes of JSON)");
+        if self.text.len() + data.len() > self.text_max {
+            let text = format!("grpc: received message larger than max (above {} bytes of JSON)", self.text_max);
             return Err(Status::new(Code::ResourceExhausted, text));
         }
         self.has_unparsed |= data.contains(&b'}');

@@ -34,7 +34,7 @@ pub(super) async fn into_json(
         }
         ResponseContent::Stream(source) => source,
     };
-    let mut lines = JsonLines { source, route, request_error, has_failed: false };
+    let mut lines = JsonLines { source, frames: Bytes::new(), route, request_error, has_failed: false };
     // The HTTP status depends on the first message: a stream that starts with an error fails as a whole.
     match poll_fn(|cx| lines.poll_line(cx)).await {
         Some(Ok(first)) => respond(StatusCode::OK, Body::lines(Box::new(StartedStream { first: Some(first), lines }))),
@@ -77,8 +77,10 @@ fn http_status(code: Code) -> StatusCode {
     }
 }
 
-/// The messages of a stream, one JSON line each.
+/// The messages of a stream, one JSON line each. Each line is an HTTP chunk of its own, because etcd3gw parses by chunk.
 struct JsonLines {
+    /// Messages that are not translated yet.
+    frames: Bytes,
     source: Box<dyn FrameStream>,
     route: &'static Route,
     request_error: RequestError,
@@ -90,27 +92,29 @@ impl JsonLines {
         if self.has_failed {
             return Poll::Ready(None);
         }
-        let lines = match ready!(self.source.poll_next(cx)) {
-            None => return Poll::Ready(None),
-            Some(Ok(frames)) => self.lines(frames),
-            Some(Err(status)) => Err(self.request_error.get().cloned().unwrap_or(status)),
+        let line = loop {
+            if let Some(message) = grpc::unframe(&mut self.frames) {
+                break self.line(message);
+            }
+            match ready!(self.source.poll_next(cx)) {
+                None => return Poll::Ready(None),
+                Some(Ok(frames)) => self.frames = frames,
+                Some(Err(status)) => break Err(self.request_error.get().cloned().unwrap_or(status)),
+            }
         };
-        self.has_failed = lines.is_err();
-        Poll::Ready(Some(lines))
+        self.has_failed = line.is_err();
+        Poll::Ready(Some(line))
     }
 
-    fn lines(&self, mut frames: Bytes) -> Result<Bytes, Status> {
-        let mut text = Vec::new();
-        while let Some(message) = grpc::unframe(&mut frames) {
-            text.extend_from_slice(br#"{"result":"#);
-            json::encode(message, &self.route.output, &mut text)?;
-            text.extend_from_slice(b"}\n");
-        }
+    fn line(&self, message: Bytes) -> Result<Bytes, Status> {
+        let mut text = br#"{"result":"#.to_vec();
+        json::encode(message, &self.route.output, &mut text)?;
+        text.extend_from_slice(b"}\n");
         Ok(text.into())
     }
 }
 
-/// A stream whose first lines have been read.
+/// A stream whose first line has been read.
 struct StartedStream {
     first: Option<Bytes>,
     lines: JsonLines,

@@ -24,9 +24,12 @@ pub(crate) trait FrameStream: Send {
 }
 
 /// The body of a gRPC or an HTTP response.
+#[derive(Default)]
 pub struct Body(BodyContent);
 
+#[derive(Default)]
 enum BodyContent {
+    #[default]
     Done,
     /// Bytes without trailers, of an HTTP endpoint.
     Plain(Bytes),
@@ -62,6 +65,17 @@ pub(crate) fn into_content(mut response: Response<Body>) -> ResponseContent {
 }
 
 impl Body {
+    /// The messages, if this is a stream. They are taken out of it.
+    pub(crate) fn take_stream(&mut self) -> Option<Box<dyn FrameStream>> {
+        match std::mem::replace(&mut self.0, BodyContent::Done) {
+            BodyContent::Stream(source) => Some(source),
+            other => {
+                self.0 = other;
+                None
+            }
+        }
+    }
+
     /// The body of an HTTP endpoint.
     pub(crate) fn plain(bytes: impl Into<Bytes>) -> Self {
         Self(BodyContent::Plain(bytes.into()))

@@ -9,6 +9,6 @@ mod requests;
 
 pub use body::Body;
 pub(crate) use body::{FrameStream, ResponseContent, into_content, status_response, stream_response, unary_response};
-pub(crate) use frame::{MESSAGE_MAX, PREFIX_LEN, append, decode, frame, unframe};
+pub(crate) use frame::{PREFIX_LEN, append, decode, frame, unframe};
 pub(crate) use metadata::{require_leader, timeout};
 pub(crate) use requests::{Requests, unary};

@@ -66,13 +66,9 @@ where
 
     fn poll_bytes(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
         loop {
-            match frame::take(&mut self.buffer) {
+            match frame::take(&mut self.buffer, self.bytes_max) {
                 Ok(Some(message)) => return Poll::Ready(Some(Ok(message))),
                 Ok(None) if self.ended => return Poll::Ready(None),
-                Ok(None) if self.buffer.len() > frame::PREFIX_LEN + self.bytes_max => {
-                    let text = format!("grpc: received message larger than max ({})", self.bytes_max);
-                    return Poll::Ready(Some(Err(Status::new(Code::ResourceExhausted, text))));
-                }
                 Ok(None) => {}
                 Err(status) => return Poll::Ready(Some(Err(status))),
             }

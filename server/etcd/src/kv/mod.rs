@@ -3,7 +3,7 @@
 mod range;
 mod range_stream;
 mod read_only_txn;
-mod requests;
+pub(crate) mod requests;
 mod responses;
 mod validation;
 
@@ -18,9 +18,6 @@ use crate::EtcdApi;
 use crate::messages::{key_value, signed};
 use crate::status::{Code, Status};
 
-/// The largest request: etcd's default.
-const REQUEST_BYTES_MAX: usize = 1536 << 10;
-
 /// The result of a transaction.
 struct AppliedTxn {
     /// The revision after it.
@@ -31,7 +28,7 @@ struct AppliedTxn {
 impl EtcdApi {
     pub(crate) async fn put(&self, request: pb::PutRequest, deadline: Instant) -> Result<pb::PutResponse, Status> {
         validation::put(&request)?;
-        check_size(&request)?;
+        check_size(&request, self.settings.request_bytes_max)?;
         let put = requests::put(request);
         self.check_writable(|range| range.contains(&put.key))?;
         let applied = self.apply(Txn { then: vec![Op::Put(put)], ..Txn::default() }, deadline).await?;
@@ -63,8 +60,8 @@ impl EtcdApi {
     }
 
     pub(crate) async fn txn(&self, request: pb::TxnRequest, deadline: Instant) -> Result<pb::TxnResponse, Status> {
-        validation::txn(&request)?;
-        check_size(&request)?;
+        validation::txn(&request, self.settings.txn_ops_max)?;
+        check_size(&request, self.settings.request_bytes_max)?;
         let txn = requests::txn(&request)?;
         if txn.is_read_only() {
             let newest = read_only_txn::max_revision(&txn);
@@ -93,6 +90,7 @@ impl EtcdApi {
 
     /// Commits a transaction through the log.
     async fn apply(&self, txn: Txn, deadline: Instant) -> Result<AppliedTxn, Status> {
+        self.check_alarms(has_put(&txn), deadline).await?;
         match self.propose(Command::EtcdTxn(txn), deadline).await? {
             Outcome::Txn { revision, succeeded, responses: OpResponses(Some(responses)) } => {
                 let responses = std::sync::Arc::try_unwrap(responses).unwrap_or_else(|shared| (*shared).clone());
@@ -105,8 +103,16 @@ impl EtcdApi {
     }
 }
 
-fn check_size(request: &impl Message) -> Result<(), Status> {
-    match request.encoded_len() > REQUEST_BYTES_MAX {
+fn has_put(txn: &Txn) -> bool {
+    txn.then.iter().chain(&txn.otherwise).any(|op| match op {
+        Op::Put(_) => true,
+        Op::Range(_) | Op::Delete(_) => false,
+        Op::Txn(inner) => has_put(inner),
+    })
+}
+
+fn check_size(request: &impl Message, bytes_max: usize) -> Result<(), Status> {
+    match request.encoded_len() > bytes_max {
         true => Err(Status::REQUEST_TOO_LARGE),
         false => Ok(()),
     }

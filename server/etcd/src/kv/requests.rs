@@ -72,7 +72,7 @@ fn sort(order: SortOrder, target: SortTarget) -> Sort {
 ///
 /// # Errors
 /// When a compare has an unknown target or result.
-pub(super) fn txn(request: &pb::TxnRequest) -> Result<Txn, Status> {
+pub(crate) fn txn(request: &pb::TxnRequest) -> Result<Txn, Status> {
     Ok(Txn {
         compares: request.compare.iter().map(compare).collect::<Result<_, _>>()?,
         then: request.success.iter().map(op).collect::<Result<_, _>>()?,

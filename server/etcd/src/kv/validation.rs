@@ -10,9 +10,6 @@ use raft_state::KeyRange;
 
 use crate::status::Status;
 
-/// The most operations of a transaction, including nested ones: etcd's default.
-const OPS_MAX: usize = 128;
-
 fn key(key: &Bytes) -> Result<(), Status> {
     if key.is_empty() { Err(Status::EMPTY_KEY) } else { Ok(()) }
 }
@@ -41,8 +38,8 @@ pub(super) fn delete(request: &pb::DeleteRangeRequest) -> Result<(), Status> {
 }
 
 /// Checks the operations and their number, and that no branch writes a key twice.
-pub(super) fn txn(request: &pb::TxnRequest) -> Result<(), Status> {
-    ops(request, OPS_MAX)?;
+pub(super) fn txn(request: &pb::TxnRequest, ops_max: usize) -> Result<(), Status> {
+    ops(request, ops_max)?;
     WriteSet::of(&request.success)?;
     WriteSet::of(&request.failure)?;
     Ok(())
@@ -143,7 +140,7 @@ mod tests {
     fn a_branch_writes_a_key_once() {
         let check = |success: Vec<pb::RequestOp>, expected: Result<(), Status>| {
             let request = pb::TxnRequest { success, ..Default::default() };
-            assert_eq!(txn(&request), expected, "{request:?}");
+            assert_eq!(txn(&request, 128), expected, "{request:?}");
         };
         check(vec![put_op("a"), put_op("b")], Ok(()));
         check(vec![put_op("a"), put_op("a")], Err(Status::DUPLICATE_KEY));
@@ -166,7 +163,7 @@ mod tests {
                 success.pop();
                 success.push(within(names[outer..].iter().map(|name| put_op(name)).collect(), vec![]));
             }
-            assert_eq!(txn(&pb::TxnRequest { success, ..Default::default() }), expected, "{outer} {inner}");
+            assert_eq!(txn(&pb::TxnRequest { success, ..Default::default() }, 128), expected, "{outer} {inner}");
         };
         check(128, 0, Ok(()));
         check(129, 0, Err(Status::TOO_MANY_OPS));

@@ -26,6 +26,8 @@ pub(crate) struct WatchHub {
     state: Mutex<HubState>,
     /// Notified when a watch is synced.
     synced: Notify,
+    /// Notified when the position advances.
+    pub(super) advanced: Notify,
     /// The numbers of streams and watches.
     pub(crate) counts: WatchCounts,
 }
@@ -56,6 +58,7 @@ impl WatchHub {
             store: Arc::downgrade(store),
             state: Mutex::new(HubState { position, index: Index::default(), stopped: false }),
             synced: Notify::new(),
+            advanced: Notify::new(),
             counts: WatchCounts::default(),
         });
         tokio::spawn(hub.clone().run());
@@ -144,6 +147,7 @@ impl WatchHub {
             }
         }
         state.position = state.position.max(last);
+        self.advanced.notify_waiters();
         !state.index.is_empty()
     }
 
@@ -183,6 +187,7 @@ impl WatchHub {
         }
         if !watcher.is_canceled() && !watcher.queue.is_closed() {
             watcher.is_synced.store(true, Ordering::Release);
+            watcher.progress_min.fetch_max(position, Ordering::Relaxed);
             state.index.insert(watcher.clone(), position + 1);
             self.synced.notify_one();
         }

@@ -15,10 +15,13 @@ use tokio::sync::Notify;
 
 use super::encoded_event::EncodedEvent;
 use super::watcher::Watcher;
-use crate::grpc::{self, MESSAGE_MAX, PREFIX_LEN};
+use crate::grpc::{self, PREFIX_LEN};
 use crate::headers::Headers;
+use crate::messages::signed;
 use crate::status::Status;
 
+/// The size up to which events share a message: that of etcd's fragments, and half of what gRPC's clients accept by default.
+const MESSAGE_BYTES_MAX: usize = 2 << 20;
 /// The approximate size of a chunk of messages that are sent together.
 const CHUNK_BYTES: usize = 64 << 10;
 /// The queued bytes above which a stream is slow: its watches become unsynced, so that the queue stays bounded.
@@ -187,29 +190,36 @@ fn write(item: &QueuedResponse, out: &mut BytesMut) {
         QueuedResponse::Control(response) => grpc::append(response, out),
         QueuedResponse::Events { watcher, header, events } => {
             watcher.has_sent.store(true, Ordering::Relaxed);
-            let head = pb::WatchResponse { header: Some(*header), watch_id: watcher.id, ..Default::default() };
-            if !watcher.fragment {
-                return write_events(&head, events, watcher.with_previous, out);
-            }
             let mut rest = &events[..];
             while !rest.is_empty() {
-                let count = fragment_len(rest, watcher.with_previous);
-                let fragment = pb::WatchResponse { fragment: count < rest.len(), ..head.clone() };
-                write_events(&fragment, &rest[..count], watcher.with_previous, out);
-                rest = &rest[count..];
+                let (now, later) = rest.split_at(message_len(rest, watcher));
+                let mut header = *header;
+                // Clients resume after the header's revision.
+                if let (false, Some(next)) = (watcher.fragment, later.first()) {
+                    header.revision = signed(next.event.revision - 1);
+                }
+                let fragment = watcher.fragment && !later.is_empty();
+                let head =
+                    pb::WatchResponse { header: Some(header), watch_id: watcher.id, fragment, ..Default::default() };
+                write_events(&head, now, watcher.with_previous, out);
+                rest = later;
             }
         }
     }
 }
 
-/// The number of events that fit into a message, at least one.
-fn fragment_len(events: &[Arc<EncodedEvent>], with_previous: bool) -> usize {
+/// The number of events in the next message, at least one. Only a watch that takes fragments gets part of a revision.
+fn message_len(events: &[Arc<EncodedEvent>], watcher: &Watcher) -> usize {
     let mut bytes = 128;
-    let fits = events.iter().take_while(|event| {
-        bytes += event_len(event.encoded(with_previous));
-        bytes < MESSAGE_MAX
-    });
-    fits.count().max(1)
+    let mut count = 0;
+    for group in events.chunk_by(|a, b| !watcher.fragment && a.event.revision == b.event.revision) {
+        bytes += group.iter().map(|event| event_len(event.encoded(watcher.with_previous))).sum::<usize>();
+        if count > 0 && bytes >= MESSAGE_BYTES_MAX {
+            break;
+        }
+        count += group.len();
+    }
+    count
 }
 
 fn event_len(encoded: &Bytes) -> usize {

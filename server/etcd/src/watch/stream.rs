@@ -23,8 +23,6 @@ use crate::auth::Caller;
 use crate::grpc::{FrameStream, Requests};
 use crate::status::Status;
 
-/// The interval of progress notifications for idle watches that requested them.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a stream that requires a leader continues without one: an election usually takes less.
 const LEADERLESS_MAX: Duration = Duration::from_secs(2);
 /// The id in progress notifications of a whole stream, and for a watch that was refused: etcd's `InvalidWatchID`.
@@ -37,7 +35,8 @@ impl EtcdApi {
         B::Error: fmt::Display,
     {
         let queue = Arc::new(SendQueue::new(self.headers.clone()));
-        let requests = Requests::new(body, self.message_max(&caller));
+        let (caller, bytes_max) = self.stream_caller(caller);
+        let requests = Requests::new(body, bytes_max);
         let stream = RequestStream {
             api: self.clone(),
             queue: queue.clone(),
@@ -74,7 +73,7 @@ struct RequestStream {
     queue: Arc<SendQueue>,
     watches: HashMap<i64, Arc<Watcher>>,
     next_id: i64,
-    /// Whether a progress notification for the whole stream is due, once all its watches are synced.
+    /// Whether a progress notification for the whole stream is due, once all its watches have started and are synced.
     progress_requested: bool,
     caller: Caller,
 }
@@ -88,7 +87,7 @@ impl RequestStream {
         let api = self.api.clone();
         let _guard = CountGuard::new(&api.hub.counts.streams);
         let queue = self.queue.clone();
-        let mut ticks = tokio::time::interval(PROGRESS_INTERVAL);
+        let mut ticks = tokio::time::interval(api.settings.progress_interval);
         ticks.reset();
         let leaderless = leaderless(&api, needs_leader);
         tokio::pin!(leaderless);
@@ -101,6 +100,7 @@ impl RequestStream {
             if queue.is_closed() {
                 break;
             }
+            let advanced = api.hub.advanced.notified();
             self.send_requested_progress();
             tokio::select! {
                 request = requests.next::<pb::WatchRequest>(), if listening => match request {
@@ -117,6 +117,7 @@ impl RequestStream {
                     None => listening = false,
                 },
                 () = changed => {}
+                () = advanced, if self.progress_requested => {}
                 _ = ticks.tick() => self.send_periodic_progress(),
                 () = &mut leaderless => {
                     queue.end(Err(Status::NO_LEADER));
@@ -196,6 +197,7 @@ impl RequestStream {
             serial: self.api.hub.serial(),
             keys,
             start,
+            progress_min: AtomicU64::new(request.start_revision.cast_unsigned()),
             without_puts: filters(FilterType::Noput),
             without_deletions: filters(FilterType::Nodelete),
             with_previous: request.prev_kv,
@@ -228,13 +230,13 @@ impl RequestStream {
         self.api.hub.counts.watches.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Sends the requested progress of the whole stream, once all its watches are synced.
+    /// Sends the requested progress of the whole stream, once all its watches have started and are synced.
     fn send_requested_progress(&mut self) {
         if !self.progress_requested {
             return;
         }
         self.progress_requested = !self.api.hub.at_position(|position| {
-            let all = self.watches.values().all(|w| w.is_canceled() || w.is_synced.load(Ordering::Acquire));
+            let all = self.watches.values().all(|w| w.is_canceled() || w.has_reached(position));
             if all {
                 self.send_progress(INVALID_WATCH_ID, position);
             }
@@ -246,7 +248,7 @@ impl RequestStream {
         self.api.hub.at_position(|position| {
             for watcher in self.watches.values().filter(|w| w.wants_progress) {
                 let has_sent = watcher.has_sent.swap(false, Ordering::Relaxed);
-                if !has_sent && watcher.is_synced.load(Ordering::Acquire) {
+                if !has_sent && watcher.has_reached(position) {
                     self.send_progress(watcher.id, position);
                 }
             }

@@ -1,7 +1,7 @@
 //! A watch of a stream: its keys, filters and state.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -19,6 +19,8 @@ pub(super) struct Watcher {
     pub(super) keys: KeyRange,
     /// The first revision to send.
     pub(super) start: Revision,
+    /// The lowest revision of a progress notification. Clients resume from it, so a lower one would bring them earlier events.
+    pub(super) progress_min: AtomicU64,
     pub(super) without_puts: bool,
     pub(super) without_deletions: bool,
     pub(super) with_previous: bool,
@@ -39,6 +41,11 @@ impl Watcher {
     pub(super) fn wants(&self, event: &Event) -> bool {
         let filtered = if event.deleted { self.without_deletions } else { self.without_puts };
         event.revision >= self.start && !filtered
+    }
+
+    /// Whether the hub's position may be reported as this watch's progress.
+    pub(super) fn has_reached(&self, position: Revision) -> bool {
+        self.is_synced.load(Ordering::Acquire) && position >= self.progress_min.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_canceled(&self) -> bool {

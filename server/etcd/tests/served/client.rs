@@ -14,7 +14,7 @@ use http_body_util::{BodyExt, Full};
 use prost::Message;
 use raft_state::store::{BoxFuture, Store};
 use serde_json::Value;
-use server_etcd::{Certified, EtcdApi, LocalMember, Options, Status};
+use server_etcd::{Certified, EtcdApi, LocalMember, Options, Settings, Status};
 use tests_solo::Solo;
 use tokio::sync::mpsc;
 
@@ -24,14 +24,6 @@ const PATIENCE: Duration = Duration::from_secs(10);
 struct TestMember;
 
 impl LocalMember for TestMember {
-    fn disk_bytes(&self) -> u64 {
-        4096
-    }
-
-    fn memory_bytes(&self) -> u64 {
-        8192
-    }
-
     fn move_leader(&self, _to: u64, _deadline: Instant) -> BoxFuture<'_, Result<(), Status>> {
         Box::pin(async { Ok(()) })
     }
@@ -83,12 +75,16 @@ impl TestServer {
 
     /// Over a store of one's own.
     pub fn over(store: Arc<dyn Store>, read_only: Option<Bytes>) -> Self {
+        Self::configured(store, read_only, Settings::default())
+    }
+
+    pub fn configured(store: Arc<dyn Store>, read_only: Option<Bytes>, settings: Settings) -> Self {
         let api = EtcdApi::new(Options {
             store,
             member: Arc::new(TestMember),
             cluster_id: "test".to_owned(),
             read_only,
-            peer_scheme: "https",
+            settings,
         });
         Self { api, token: None, has_certificate: false }
     }

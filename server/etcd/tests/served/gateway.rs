@@ -118,3 +118,12 @@ async fn request_streams_are_answered_message_by_message() {
     let (status, lines) = server.json("/v3/lease/keepalive", "{nothing").await;
     assert_eq!((status, &lines[0]["error"]["code"]), (400, &json!(3)), "{lines:?}");
 }
+
+#[tokio::test]
+async fn each_message_is_a_chunk_of_its_own() {
+    let mut body = TestServer::new().post("/v3/lease/keepalive", r#"{"ID":7}{"ID":9}"#).await.into_body();
+    for id in ["7", "9"] {
+        let chunk = body.frame().await.unwrap().unwrap().into_data().unwrap();
+        assert_eq!(serde_json::from_slice::<Value>(&chunk).unwrap()["result"]["ID"], id);
+    }
+}

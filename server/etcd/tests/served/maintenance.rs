@@ -2,7 +2,7 @@
 
 use api_proto::etcd::etcdserverpb as pb;
 use bytes::Bytes;
-use server_etcd::Status;
+use server_etcd::{Settings, Status};
 
 use crate::client::{TestServer, failed};
 
@@ -11,7 +11,7 @@ async fn status_reports_leader_and_size() {
     let server = TestServer::new();
     let status: pb::StatusResponse =
         server.call("/etcdserverpb.Maintenance/Status", pb::StatusRequest {}).await.unwrap();
-    assert_eq!((status.leader, status.db_size, status.is_learner), (1, 4096, false));
+    assert_eq!((status.leader, status.db_size, status.is_learner), (1, 20480, false));
     assert!(status.errors.is_empty());
 }
 
@@ -62,6 +62,41 @@ async fn http_endpoints_answer_etcds_tools() {
     check("/health", 200, r#"{"health":"true","reason":""}"#).await;
     check("/health?serializable=true", 200, r#""health":"true""#).await;
     check("/version", 200, r#""etcdserver":"3."#).await;
-    check("/metrics", 200, "process_resident_memory_bytes 8192").await;
+    server.json("/v3/kv/put", "{}").await;
+    check(
+        "/metrics",
+        200,
+        r#"grpc_code="InvalidArgument",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 1"#,
+    )
+    .await;
+    check("/livez/serializable_read?verbose", 200, "[+]serializable_read ok\nok\n").await;
+    check("/livez/linearizable_read", 404, "not found").await;
+    server.json("/v3/maintenance/alarm", r#"{"action":"ACTIVATE","alarm":"CORRUPT"}"#).await;
+    check("/readyz", 503, "[-]data_corruption failed").await;
+    check("/readyz?exclude=data_corruption", 200, "ok").await;
+    check("/health", 503, "ALARM CORRUPT").await;
+    check("/health?exclude=CORRUPT", 200, "true").await;
     check("/nothing", 404, "not found").await;
+}
+
+#[tokio::test]
+async fn history_fills_the_quota_until_compacted_and_disarmed() {
+    let settings = Settings { quota_bytes: Some(100_000), ..Settings::default() };
+    let server = TestServer::configured(tests_solo::Solo::new(), None, settings);
+    let request = pb::PutRequest { key: "k".into(), value: vec![0; 10_000].into(), ..Default::default() };
+    let put = async || server.call::<pb::PutResponse>("/etcdserverpb.KV/Put", request.clone()).await;
+    let mut revision = 0;
+    while let Ok(response) = put().await {
+        revision = response.header.unwrap().revision;
+        assert!(revision < 20);
+        tokio::task::yield_now().await;
+    }
+    assert!(revision > 8, "{revision}");
+    server.json("/v3/kv/compaction", &format!(r#"{{"revision":{revision}}}"#)).await;
+    assert_eq!(put().await, Err(failed(&Status::NO_SPACE)));
+    assert_eq!(server.json("/v3/kv/deleterange", r#"{"key":"aw=="}"#).await.0, 200);
+    let (_, lines) =
+        server.json("/v3/maintenance/alarm", r#"{"action":"DEACTIVATE","memberID":1,"alarm":"NOSPACE"}"#).await;
+    assert_eq!(lines[0]["alarms"][0]["alarm"], "NOSPACE");
+    put().await.unwrap();
 }

@@ -1,10 +1,15 @@
 //! Tests of users, roles and permissions.
 
+use std::time::{Duration, Instant};
+
 use api_proto::etcd::authpb::permission::Type;
 use api_proto::etcd::authpb::{Permission, UserAddOptions};
 use api_proto::etcd::etcdserverpb as pb;
 use bytes::Bytes;
 use prost::Message;
+use raft_state::store::Store;
+use raft_state::txn::{Op, Put, Txn};
+use raft_state::{Command, Payload};
 use server_etcd::Status;
 
 use crate::client::{Failed, TestServer, failed};
@@ -201,4 +206,23 @@ async fn stream_requests_are_checked_one_by_one() {
     let mut renewals = server.stream("/etcdserverpb.Lease/LeaseKeepAlive").await;
     renewals.send(pb::LeaseKeepAliveRequest { id: 7 });
     assert_eq!(renewals.next::<pb::LeaseKeepAliveResponse>().await, Err(Err(failed(&Status::USER_EMPTY))));
+}
+
+#[tokio::test]
+async fn a_restored_snapshot_keeps_authentication_on() {
+    let server = server_with_auth().await;
+    enable(&server).await.unwrap();
+    let parts: Vec<pb::SnapshotResponse> =
+        server.certified().many("/etcdserverpb.Maintenance/Snapshot", pb::SnapshotRequest::default()).await.unwrap();
+    let file: Vec<u8> = parts.iter().flat_map(|part| part.blob.to_vec()).collect();
+    let (_, users) = raft_backup::etcd::import(&file[..], file.len() as u64).unwrap().versions.remove(0);
+    let Some(Payload::Opaque(value)) = users.payload else { panic!("{users:?}") };
+    let put = Op::Put(Put { key: users.key, value: Some(value), lease: Some(0), want_previous: false });
+    let store = tests_solo::Solo::new();
+    let restore = Command::EtcdTxn(Txn { then: vec![put], ..Txn::default() });
+    store.propose(vec![restore], Instant::now() + Duration::from_secs(60)).await.unwrap();
+    let restored = TestServer::over(store, None);
+    assert_eq!(roles_of(&restored, "alice").await, Err(failed(&Status::USER_EMPTY)));
+    let alice = restored.with_token(&token(&restored, "alice", "secret").await.unwrap());
+    assert_eq!(roles_of(&alice, "alice").await.unwrap(), ["reader"]);
 }

@@ -301,3 +301,31 @@ async fn streams_end_when_the_api_stops() {
     let end = stream.next::<pb::WatchResponse>().await.unwrap_err().unwrap_err();
     assert_eq!((end.code, end.message.as_str()), (14, "etcdserver: server stopped"));
 }
+
+#[tokio::test]
+async fn large_revisions_do_not_share_a_message() {
+    let server = TestServer::new();
+    for _ in 2..8 {
+        put(&server, "big", &"x".repeat(1 << 20)).await;
+    }
+    let mut stream = open(&server).await;
+    create(&stream, pb::WatchCreateRequest { prev_kv: true, ..from(2) });
+    assert!(stream.next::<pb::WatchResponse>().await.unwrap().created);
+    for revision in 2..8 {
+        let response: pb::WatchResponse = stream.next().await.unwrap();
+        assert_eq!((response.events.len(), response.header.unwrap().revision), (1, revision));
+    }
+}
+
+#[tokio::test]
+async fn progress_is_never_below_the_start() {
+    let server = TestServer::new();
+    let mut stream = open(&server).await;
+    create(&stream, pb::WatchCreateRequest { start_revision: 4, ..of("quiet", "") });
+    stream.send(pb::WatchRequest { request_union: Some(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})) });
+    assert!(stream.next::<pb::WatchResponse>().await.unwrap().created);
+    for _ in 2..=4 {
+        put(&server, "other", "").await;
+    }
+    assert_eq!(stream.next::<pb::WatchResponse>().await.unwrap().header.unwrap().revision, 4);
+}

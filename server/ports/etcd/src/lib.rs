@@ -4,6 +4,8 @@
 //! at this crate's level of optimisation, and in no caller.
 
 mod connection_task;
+mod counted;
+mod websocket;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -13,15 +15,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use futures::future::BoxFuture;
-use http::Request;
+use http::{Extensions, Request};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use panic_boundary::{Part, contain_future};
-use raft_node::{Certificate, Revocations, Validity};
+use raft_node::{Certificate, Guarded, Revocations, Validity};
 use rustls::ServerConfig;
-use server_etcd::{Certified, EtcdApi};
+use server_etcd::{Certified, CommonName, EtcdApi};
 use server_wire::rewrite::authority::AuthorityRewriter;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -34,8 +36,9 @@ use trireme_pki::{CertifiedKey, tls};
 use trireme_traces::TraceSampler;
 
 use crate::connection_task::{CallExecutor, ConnectionTask};
+pub use crate::counted::Counted;
 
-/// The group that may use the port where it asks for certificates.
+/// The group that may do everything on a master's port.
 const ADMINISTRATORS: &str = "system:masters";
 /// A client that does not finish its handshake within this is dropped.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
@@ -52,24 +55,35 @@ pub struct EtcdPort {
     listener: TcpListener,
     /// `None` listens in plain text.
     tls: Option<watch::Sender<Arc<ServerConfig>>>,
+    audience: Audience,
 }
 
 impl EtcdPort {
-    /// Binds what a URL says: `https://host:port` asks every client for a certificate of the cluster's authority, in
-    /// system:masters; `http://host:port` asks for nothing, and is for stores alone.
+    /// A port on a bound socket, in plain text or with the latest of these TLS configurations.
+    pub fn new(listener: TcpListener, tls: Option<watch::Sender<Arc<ServerConfig>>>, audience: Audience) -> Self {
+        Self { listener, tls, audience }
+    }
+
+    /// Binds a master's port: `https://host:port` asks every client for a certificate of the cluster's CA; `http://host:port` asks
+    /// for nothing, and is only for a store without Kubernetes.
     ///
     /// # Errors
     /// When the URL is none, plain text is not allowed, or the port is taken.
-    pub async fn bind(url: &str, plain_allowed: bool, ca_pem: &str, pair: &CertifiedKey) -> Result<Self> {
+    pub async fn bind(url: &str, is_store_only: bool, ca_pem: &str, pair: &CertifiedKey) -> Result<Self> {
         let (is_plain, address) = parse(url)?;
-        if is_plain && !plain_allowed {
+        if is_plain && !is_store_only {
             bail!("{url}: only a store alone (--store-only) may listen in plain text, use https://");
         }
         let tls = if is_plain { None } else { Some(watch::Sender::new(tls::mutual_server(ca_pem, pair)?)) };
         let listener =
             TcpListener::bind(address).await.with_context(|| format!("listening on {address} (etcd clients)"))?;
         tracing::info!(url, "serving etcd's API");
-        Ok(Self { listener, tls })
+        let audience = match (is_plain, is_store_only) {
+            (true, _) => Audience::Everyone,
+            (false, true) => Audience::AdministratorsAndUsers,
+            (false, false) => Audience::Administrators,
+        };
+        Ok(Self { listener, tls, audience })
     }
 
     /// Takes new certificates, which new connections get; `None` for plain text.
@@ -86,10 +100,11 @@ impl EtcdPort {
         stop: watch::Receiver<bool>,
     ) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let Self { listener, tls } = self;
+            let Self { listener, tls, audience } = self;
             let connections = graceful_shutdown::accept(listener, stop.clone(), |socket| {
                 let tls = tls.as_ref().map(|latest| latest.borrow().clone());
-                let service = ConnectionService { api: api.clone(), tracing: tracing.clone(), stop: stop.clone() };
+                let service =
+                    ConnectionService { api: api.clone(), audience, tracing: tracing.clone(), stop: stop.clone() };
                 let revocations = revocations.clone();
                 async move {
                     match tls {
@@ -122,25 +137,56 @@ fn parse(url: &str) -> Result<(bool, SocketAddr)> {
 /// What serves a connection.
 struct ConnectionService {
     api: Arc<EtcdApi>,
+    audience: Audience,
     /// Chooses which calls are traced.
     tracing: Option<TraceSampler>,
     stop: watch::Receiver<bool>,
 }
 
-/// How a client is authenticated.
-#[derive(Clone)]
-enum Client {
-    /// Plain text: by nothing. While etcd's authentication is on, tokens tell.
-    Unknown,
-    /// By a certificate in [`ADMINISTRATORS`], while that is good.
-    Certified(Validity),
-    /// By another certificate, which admits it to nothing.
-    Refused,
+/// The verified certificate of a connection.
+struct Client {
+    validity: Validity,
+    is_administrator: bool,
+    name: Option<CommonName>,
+}
+
+/// Whom a port serves, of the clients that TLS has admitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Audience {
+    /// Certificates in `system:masters`, which may do everything.
+    Administrators,
+    /// Those, and while authentication is on, etcd's users by token or common name.
+    AdministratorsAndUsers,
+    /// Every client. While authentication is on, a token names its user.
+    Everyone,
+    /// Every client. While authentication is on, a token or the common name does.
+    EveryoneByName,
+    /// Every client, but only with health, version and metrics.
+    Monitoring,
+}
+
+impl Audience {
+    /// Adds the client's identity to a request. Returns false when the client is refused.
+    fn admit(self, client: Option<&Client>, api: &EtcdApi, identity: &mut Extensions) -> bool {
+        let is_restricted = matches!(self, Self::Administrators | Self::AdministratorsAndUsers);
+        let Some(client) = client else { return !is_restricted };
+        if !client.validity.is_valid() {
+            return false;
+        }
+        if is_restricted && client.is_administrator {
+            identity.insert(Certified);
+            return true;
+        }
+        if let (Self::AdministratorsAndUsers | Self::EveryoneByName, Some(name)) = (self, &client.name) {
+            identity.insert(name.clone());
+        }
+        !is_restricted || (self == Self::AdministratorsAndUsers && api.is_auth_enabled())
+    }
 }
 
 async fn serve_plain(socket: TcpStream, service: ConnectionService) -> Result<()> {
     socket.set_nodelay(true)?;
-    serve(socket, service, Client::Unknown).await
+    serve(socket, service, None).await
 }
 
 async fn serve_tls(
@@ -153,32 +199,41 @@ async fn serve_tls(
     let handshake = TlsAcceptor::from(tls).accept(socket);
     let stream = tokio::time::timeout(HANDSHAKE_LIMIT, handshake).await.context("handshake")??;
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    let certificate = certificate.and_then(|der| Certificate::parse(der)).context("an unreadable certificate")?;
+    let certificate =
+        certificate.map(|der| Certificate::parse(der).context("an unreadable certificate")).transpose()?;
+    let Some(certificate) = certificate else { return serve(Guarded::anonymous(stream), service, None).await };
     let (stream, validity) = revocations.guard(stream, &certificate);
     let is_administrator = !certificate.user.is_empty() && certificate.is_in(ADMINISTRATORS);
-    serve(stream, service, if is_administrator { Client::Certified(validity) } else { Client::Refused }).await
+    let name = (!certificate.user.is_empty()).then(|| CommonName(certificate.user.into()));
+    serve(stream, service, Some(Arc::new(Client { validity, is_administrator, name }))).await
 }
 
-async fn serve<S>(mut stream: S, service: ConnectionService, client: Client) -> Result<()>
+async fn serve<S>(stream: S, service: ConnectionService, client: Option<Arc<Client>>) -> Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let ConnectionService { api, tracing, mut stop } = service;
+    let ConnectionService { api, audience, tracing, mut stop } = service;
+    let mut stream = Counted(stream, api.traffic.clone());
     let Some((protocol, first)) = first_bytes(&mut stream, SILENCE_MAX, &mut stop).await? else { return Ok(()) };
     let last_answer = LastAnswer::new(protocol, &stop);
     let service = service_fn(move |mut request: Request<Incoming>| {
         let (api, last_answer, client) = (api.clone(), last_answer.clone(), client.clone());
         let span = tracing.as_ref().and_then(|tracing| tracing.begin_call(&request));
         async move {
+            if audience == Audience::Monitoring {
+                let uri = request.uri();
+                return Ok(Box::pin(api.http_endpoint(uri.path(), uri.query().unwrap_or_default())).await);
+            }
             if let Some(held) = api.hold(&request)
                 && let Some(refusal) = held.await
             {
                 return Ok::<_, Infallible>(refusal);
             }
-            match client {
-                Client::Unknown => {}
-                Client::Certified(validity) if validity.is_valid() => _ = request.extensions_mut().insert(Certified),
-                Client::Certified(_) | Client::Refused => return Ok(EtcdApi::deny(&request)),
+            if !audience.admit(client.as_deref(), &api, request.extensions_mut()) {
+                return Ok(EtcdApi::deny(&request));
+            }
+            if websocket::is_requested(&request) {
+                return Ok(websocket::accept(api, request));
             }
             let is_grpc = is_grpc(&request);
             let call = pin!(api.call(request));
@@ -208,7 +263,8 @@ where
     builder.http1().timer(TokioTimer::new()).header_read_timeout(SILENCE_MAX).max_buf_size(HEADERS_MAX as usize);
     let (stream, cork) = cork(stream, protocol);
     let stream = TokioIo::new(AuthorityRewriter::new(stream, &first));
-    let connection = graceful_shutdown::serve(builder.serve_connection(stream, service).into_owned(), protocol, stop);
+    let connection =
+        graceful_shutdown::serve(builder.serve_connection_with_upgrades(stream, service).into_owned(), protocol, stop);
     ConnectionTask::new(Box::pin(cork.run(connection)), calls).await.map_err(|error| anyhow!(error))
 }
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Request, StatusCode};
 use http_body_util::BodyExt;
 use raft_state::store::BoxFuture;
-use server_etcd::{EtcdApi, LocalMember, Options, Status};
+use server_etcd::{EtcdApi, LocalMember, Options, Settings, Status};
 use tests_solo::Solo;
 
 use crate::runtime;
@@ -24,14 +24,6 @@ const FRAMES_MAX: usize = 4;
 struct Member;
 
 impl LocalMember for Member {
-    fn disk_bytes(&self) -> u64 {
-        0
-    }
-
-    fn memory_bytes(&self) -> u64 {
-        0
-    }
-
     fn move_leader(&self, _to: u64, _deadline: Instant) -> BoxFuture<'_, Result<(), Status>> {
         Box::pin(async { Ok(()) })
     }
@@ -72,8 +64,13 @@ fn call(path: &str, timeout: &str, body: &[u8], piece_bytes: usize) -> Option<(S
     let mut statuses = None;
     runtime::run(async {
         let (store, member) = (Solo::new(), Arc::new(Member));
-        let api =
-            EtcdApi::new(Options { store, member, cluster_id: String::new(), read_only: None, peer_scheme: "https" });
+        let api = EtcdApi::new(Options {
+            store,
+            member,
+            cluster_id: String::new(),
+            read_only: None,
+            settings: Settings::default(),
+        });
         let (head, mut body) = Box::pin(api.call(request)).await.into_parts();
         statuses = Some((head.status, head.headers.get("grpc-status").cloned()));
         for _ in 0..FRAMES_MAX {

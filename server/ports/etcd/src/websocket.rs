@@ -1,0 +1,77 @@
+//! The JSON gateway over a WebSocket: one message for each request and each response.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use futures::{SinkExt, StreamExt};
+use http::header::{
+    AUTHORIZATION, CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, UPGRADE,
+};
+use http::request::Parts;
+use http::{HeaderValue, Request, Response, StatusCode, Version};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use panic_boundary::{Part, contain_future};
+use server_etcd::{Body, EtcdApi};
+use tokio::sync::mpsc;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
+
+/// Whether a request opens a WebSocket.
+pub(crate) fn is_requested(request: &Request<Incoming>) -> bool {
+    request.version() == Version::HTTP_11
+        && request.headers().get(UPGRADE).is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
+        && request.headers().contains_key(SEC_WEBSOCKET_KEY)
+}
+
+/// Accepts a request that [`is_requested`], and serves its call in a task.
+pub(crate) fn accept(api: Arc<EtcdApi>, mut request: Request<Incoming>) -> Response<Body> {
+    let upgrade = hyper::upgrade::on(&mut request);
+    let (mut parts, _) = request.into_parts();
+    let mut response = Response::builder()
+        .status(StatusCode::SWITCHING_PROTOCOLS)
+        .header(CONNECTION, "Upgrade")
+        .header(UPGRADE, "websocket")
+        .header(SEC_WEBSOCKET_ACCEPT, derive_accept_key(parts.headers[SEC_WEBSOCKET_KEY].as_bytes()));
+    // Browsers cannot set headers, so they send the token as a protocol.
+    let token = parts.headers.get(SEC_WEBSOCKET_PROTOCOL).and_then(|offer| offer.as_bytes().strip_prefix(b"Bearer,"));
+    if let Some(Ok(token)) = token.map(|token| HeaderValue::from_bytes(token.trim_ascii())) {
+        parts.headers.insert(AUTHORIZATION, token);
+        response = response.header(SEC_WEBSOCKET_PROTOCOL, "Bearer");
+    }
+    tokio::spawn(contain_future(Part::Request, Box::pin(serve(api, parts, upgrade))));
+    response.body(Body::default()).expect("valid headers")
+}
+
+/// Ends when the call does, or the client leaves.
+async fn serve(api: Arc<EtcdApi>, parts: Parts, upgrade: OnUpgrade) -> Result<()> {
+    let limit = Some(api.json_bytes_max());
+    let config = WebSocketConfig::default().max_message_size(limit).max_frame_size(limit);
+    let socket = WebSocketStream::from_raw_socket(TokioIo::new(upgrade.await?), Role::Server, Some(config)).await;
+    let (mut outgoing, mut incoming) = socket.split();
+    let (requests, mut queued) = mpsc::channel(1);
+    let receive = async {
+        while let Some(Ok(message)) = incoming.next().await {
+            if message.is_text() || message.is_binary() {
+                // An error: the call takes no more requests.
+                let _ = requests.send(message.into_data()).await;
+            }
+        }
+    };
+    let respond = async {
+        let messages = futures::stream::poll_fn(move |cx| queued.poll_recv(cx)).boxed();
+        let mut lines = api.websocket_call(parts, messages).await.into_body().into_data_stream();
+        while let Some(Ok(line)) = lines.next().await {
+            outgoing.send(Message::text(String::from_utf8_lossy(line.trim_ascii_end()).into_owned())).await?;
+        }
+        outgoing.close().await
+    };
+    tokio::select! {
+        () = receive => Ok(()),
+        ended = respond => Ok(ended?),
+    }
+}
