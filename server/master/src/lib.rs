@@ -7,7 +7,7 @@ mod admission;
 mod args;
 mod audit_file;
 mod authorization;
-mod etcd_member;
+pub mod etcd_member;
 mod exit;
 mod features;
 mod identity;
@@ -68,7 +68,6 @@ pub use self::network::Args as NetworkArgs;
 pub use self::router::Mode;
 
 use self::access::Access;
-use self::etcd_member::EtcdMember;
 use self::exit::ExitReason;
 use self::identity::MemberIdentity;
 use self::identity::member_list::MemberList;
@@ -152,6 +151,7 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
         let mut errors = ConfigErrors::default();
         errors.collect(check_members(&args.members));
         errors.collect(args.network.check());
+        errors.collect(etcd_member::check_data_dir(&args.data_dir));
         if args.api_listen == args.peer_listen {
             errors.push(format!("--api-listen and --peer-listen are both {}", args.api_listen));
         }
@@ -381,9 +381,7 @@ fn serve(
         }
         tasks.spawn_server(|stop| https_server::serve(api_listener, tls, revocations, gate, routes, stop));
         if let Some(port) = etcd {
-            let member = EtcdMember { node: node.clone(), data_dir: data_dir.clone() };
-            let etcd_api =
-                etcd_member::api(node.clone(), member, node.cluster_id().to_owned(), mode == Mode::StoreOnly);
+            let etcd_api = etcd_member::api(&node, mode == Mode::StoreOnly);
             tasks.spawn_server(|stop| port.serve(etcd_api, node.revocations().clone(), tracing, stop));
         }
         if let Some(monitor) = api.node_monitor {
