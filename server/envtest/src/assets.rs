@@ -41,6 +41,14 @@ pub fn make_assets(args: &Args) -> Result<()> {
     Ok(())
 }
 
+/// Whether the directory of a program has this binary as `kube-apiserver`. Sizes are compared, because a copy counts too.
+pub(crate) fn has_api_server_beside(program: &Path) -> bool {
+    let path = if program.components().count() > 1 { Some(program.to_owned()) } else { on_path(etcd::NAME) };
+    let size = |path: PathBuf| fs::metadata(path).ok().map(|file| file.len());
+    let beside = path.and_then(|path| size(path.with_file_name(api_server::NAME)));
+    beside.is_some() && beside == std::env::current_exe().ok().and_then(size)
+}
+
 /// Replaces a link atomically: tests that run meanwhile may start it.
 fn replace_link(link: &Path, target: &Path) -> Result<()> {
     let partial = link.with_extension(std::process::id().to_string());

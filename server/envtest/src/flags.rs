@@ -8,11 +8,11 @@ use anyhow::{Context, Result, anyhow, bail};
 
 /// Names and values, in the order of the command line. A flag that is read is removed, so the rest is what nothing has used.
 #[derive(Debug, Default)]
-pub(crate) struct Flags(Vec<(String, String)>);
+pub struct Flags(Vec<(String, String)>);
 
 impl Flags {
     /// Neither program takes other arguments, so a word without a dash is the value of the flag before it.
-    pub(crate) fn parse(words: &[OsString]) -> Result<Self> {
+    pub fn parse(words: &[OsString]) -> Result<Self> {
         let words = words.iter().map(|word| word.to_str().with_context(|| format!("{word:?} is not UTF-8")));
         let mut words = words.collect::<Result<Vec<_>>>()?.into_iter().peekable();
         let mut flags = Vec::new();
@@ -33,12 +33,12 @@ impl Flags {
     }
 
     /// Whether the flag is given.
-    pub(crate) fn has(&self, name: &str) -> bool {
+    pub fn has(&self, name: &str) -> bool {
         self.0.iter().any(|(other, _)| other == name)
     }
 
     /// Adds a flag.
-    pub(crate) fn push(&mut self, name: &str, value: &str) {
+    pub fn push(&mut self, name: &str, value: &str) {
         self.0.push((name.to_owned(), value.to_owned()));
     }
 
@@ -48,19 +48,19 @@ impl Flags {
     }
 
     /// Removes a list, which may be given in several parts.
-    pub(crate) fn take_list(&mut self, name: &str) -> Vec<String> {
+    pub fn take_list(&mut self, name: &str) -> Vec<String> {
         let values = self.take_all(name);
         values.iter().flat_map(|value| value.split(',')).filter(|item| !item.is_empty()).map(str::to_owned).collect()
     }
 
     /// Removes a flag with one value. The last one counts, and an empty one is none.
-    pub(crate) fn take<T: FromStr<Err: Display>>(&mut self, name: &str) -> Result<Option<T>> {
+    pub fn take<T: FromStr<Err: Display>>(&mut self, name: &str) -> Result<Option<T>> {
         let Some(value) = self.take_all(name).pop().filter(|value| !value.is_empty()) else { return Ok(None) };
         value.parse().map(Some).map_err(|error| anyhow!("invalid argument {value:?} for \"--{name}\" flag: {error}"))
     }
 
     /// Removes a switch.
-    pub(crate) fn take_bool(&mut self, name: &str) -> Result<Option<bool>> {
+    pub fn take_bool(&mut self, name: &str) -> Result<Option<bool>> {
         let read = |value: String| match value.as_str() {
             "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
             "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
@@ -70,12 +70,12 @@ impl Flags {
     }
 
     /// Whether the command line asks for help.
-    pub(crate) fn asks_for_help(&self) -> bool {
+    pub fn asks_for_help(&self) -> bool {
         self.has("help") || self.has("h")
     }
 
     /// The flags that were not removed.
-    pub(crate) fn into_rest(self) -> Vec<(String, String)> {
+    pub fn into_rest(self) -> Vec<(String, String)> {
         self.0
     }
 }

@@ -19,16 +19,17 @@ use anyhow::Result;
 use futures::future::LocalBoxFuture;
 
 pub use self::assets::{Args, make_assets};
+pub use self::flags::Flags;
+pub use self::no_sync::skip_syncs;
 
-use self::flags::Flags;
-
-/// The program that a command line starts, if its first word is one of the two names.
+/// The program that a command line starts, if its first word is one of the two names. An `etcd` is envtest's only
+/// beside Trireme's `kube-apiserver`.
 pub fn program(line: &[OsString]) -> Option<LocalBoxFuture<'static, Result<()>>> {
     let (name, words) = line.split_first()?;
     let flags = || Flags::parse(words);
     match Path::new(name).file_name()?.to_str()? {
         api_server::NAME => Some(with_flags(flags(), api_server::run)),
-        etcd::NAME => Some(with_flags(flags(), etcd::run)),
+        etcd::NAME if assets::has_api_server_beside(Path::new(name)) => Some(with_flags(flags(), etcd::run)),
         _ => None,
     }
 }

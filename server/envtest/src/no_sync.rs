@@ -13,7 +13,7 @@ use libc::{BPF_ABS, BPF_JEQ, BPF_JMP, BPF_K, BPF_LD, BPF_RET, BPF_W, c_ulong, so
 /// # Errors
 /// Where the kernel or an emulator has no seccomp.
 #[expect(unsafe_code, reason = "no crate of the tree wraps seccomp")]
-pub(crate) fn skip_syncs() -> io::Result<()> {
+pub fn skip_syncs() -> io::Result<()> {
     let step = |code: u32, k: u32, jf: u8| sock_filter { code: code as u16, jt: 0, jf, k };
     // The number of the call is the first word of the filter's input. This process makes calls of its own architecture only.
     let mut steps = vec![step(BPF_LD | BPF_W | BPF_ABS, 0, 0)];

@@ -1,5 +1,7 @@
 //! etcdctl against Trireme's store: its output and exit codes are the same as against etcd.
 
+mod etcd_command;
+
 use std::path::Path;
 
 use tests_e2e::Cluster;

@@ -1,0 +1,106 @@
+//! The background tasks of a member in etcd's place: its line of readiness, compaction by revision, and the metrics of peers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use raft_node::{Feature, Histogram, Node};
+use raft_state::Command;
+use raft_state::store::Store;
+use server_etcd::metrics::{MetricsPage, Traffic};
+use tokio::time::sleep;
+
+/// etcd's interval of compactions by revision.
+const COMPACT_EVERY: Duration = Duration::from_secs(300);
+/// etcd's interval of probes of peers.
+const PROBE_EVERY: Duration = Duration::from_secs(5);
+/// How long the line of readiness waits for a new cluster's level and URLs, which need all members and a few commits.
+const SETTLE_LIMIT: Duration = Duration::from_secs(5);
+/// The level has no notification.
+const SETTLE_POLL: Duration = Duration::from_millis(10);
+
+/// Logs the line that scripts and test frameworks wait for.
+pub(crate) async fn announce_ready(node: Arc<Node>) {
+    let mut status = node.status();
+    if status.wait_for(|status| status.ready).await.is_err() {
+        return;
+    }
+    let is_listed =
+        || status.borrow().members.iter().any(|member| member.id == node.id() && !member.etcd_url.is_empty());
+    let began = Instant::now();
+    while !(is_listed() && node.levels().allow(Feature::EtcdUsers)) && began.elapsed() < SETTLE_LIMIT {
+        sleep(SETTLE_POLL).await;
+    }
+    tracing::info!("ready to serve client requests");
+}
+
+/// While this member leads, compacts all but the last `kept` revisions.
+pub(crate) async fn compact_by_revision(node: Arc<Node>, kept: u64) {
+    loop {
+        sleep(COMPACT_EVERY).await;
+        let scalars = *node.snapshot().scalars();
+        let revision = scalars.revision.saturating_sub(kept);
+        let is_due = node.status().borrow().leads && revision > scalars.compacted;
+        if is_due
+            && let Err(error) = node.propose(vec![Command::Compact { revision }], Instant::now() + COMPACT_EVERY).await
+        {
+            tracing::warn!(%error, "compaction failed");
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct PeerMetrics {
+    traffic: Arc<Traffic>,
+    round_trips: Histogram,
+    /// By member id.
+    failed_probes: Mutex<BTreeMap<u64, u64>>,
+}
+
+impl PeerMetrics {
+    pub(crate) fn start(node: Arc<Node>, traffic: Arc<Traffic>) -> Arc<Self> {
+        let metrics = Arc::new(Self { traffic, ..Self::default() });
+        tokio::spawn(metrics.clone().probe(node));
+        metrics
+    }
+
+    async fn probe(self: Arc<Self>, node: Arc<Node>) {
+        loop {
+            if let Ok(cluster) = node.cluster_status(Instant::now() + PROBE_EVERY).await {
+                self.round_trips.record(node.timing().round_trip_us);
+                let mut failed = self.failed_probes.lock();
+                let before = std::mem::take(&mut *failed);
+                for peer in cluster.members.iter().filter(|peer| peer.member.id != node.id()) {
+                    let is_silent = peer.member.id != cluster.leader && peer.silent >= PROBE_EVERY;
+                    failed.insert(peer.member.id, before.get(&peer.member.id).unwrap_or(&0) + u64::from(is_silent));
+                }
+            }
+            sleep(PROBE_EVERY).await;
+        }
+    }
+
+    pub(crate) fn write(&self, page: &mut MetricsPage) {
+        page.counter(
+            "etcd_network_peer_received_bytes_total",
+            "Bytes from peers.",
+            self.traffic.received.load(Relaxed),
+        );
+        page.counter("etcd_network_peer_sent_bytes_total", "Bytes to peers.", self.traffic.sent.load(Relaxed));
+        page.family(
+            "etcd_network_peer_round_trip_time_seconds",
+            "histogram",
+            "Round trips to the leader, or to a quorum.",
+        );
+        page.durations("", &self.round_trips.buckets(), self.round_trips.sum());
+        page.family(
+            "etcd_network_peer_sent_failures_total",
+            "counter",
+            "Probes at which a member was not answering the leader.",
+        );
+        for (id, count) in &*self.failed_probes.lock() {
+            page.sample(&format!("To=\"{id:x}\""), *count);
+        }
+    }
+}

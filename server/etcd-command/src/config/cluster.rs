@@ -1,0 +1,89 @@
+//! The `--initial-*` flags: the members that a new member knows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, bail, ensure};
+use raft_state::store::Member;
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use trireme_envtest::Flags;
+
+use super::url::Url;
+
+pub(super) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
+
+pub(crate) struct InitialCluster {
+    /// This member's name.
+    pub(crate) name: String,
+    /// This member's first advertised URL.
+    pub(crate) peer_url: Url,
+    /// With the ids that etcd gives them.
+    pub(crate) members: Vec<Member>,
+    /// Whether members without data may found a cluster.
+    pub(crate) is_new: bool,
+}
+
+impl InitialCluster {
+    pub(super) fn read(flags: &mut Flags) -> Result<Self> {
+        let name: String = flags.take("name")?.unwrap_or_else(|| "default".to_owned());
+        let token: String = flags.take("initial-cluster-token")?.unwrap_or_else(|| "etcd-cluster".to_owned());
+        let own = Url::take(flags, "initial-advertise-peer-urls", Some(DEFAULT_PEER_URL))?;
+        let peer_url = own[0].clone();
+        let mut named: BTreeMap<String, BTreeSet<Url>> = BTreeMap::new();
+        for item in flags.take_list("initial-cluster") {
+            let (name, url) =
+                item.split_once('=').with_context(|| format!("--initial-cluster: {item:?} is not NAME=URL"))?;
+            let url = Url::parse(url).context("--initial-cluster")?;
+            ensure!(named.values().all(|urls| !urls.contains(&url)), "--initial-cluster has {url} twice");
+            named.entry(name.trim().to_owned()).or_default().insert(url);
+        }
+        if named.is_empty() {
+            named.insert(name.clone(), own.into_iter().collect());
+        }
+        let member = |(name, urls): (String, BTreeSet<Url>)| Member {
+            id: short_hash((urls.iter().map(Url::to_string).collect::<String>() + &token).as_bytes()),
+            name,
+            peer_address: urls.into_iter().next().map(|url| url.address).unwrap_or_default(),
+            voter: true,
+            ..Member::default()
+        };
+        let is_new = match flags.take::<String>("initial-cluster-state")?.as_deref() {
+            None | Some("new") => true,
+            Some("existing") => false,
+            Some(other) => bail!("--initial-cluster-state must be new or existing, not {other:?}"),
+        };
+        Ok(Self { name, peer_url, members: named.into_iter().map(member).collect(), is_new })
+    }
+
+    /// The id of the cluster that these members found.
+    pub(crate) fn new_id(&self) -> String {
+        let ids: Vec<u8> = self.members.iter().flat_map(|member| member.id.to_be_bytes()).collect();
+        format!("etcd-{:x}", short_hash(&ids))
+    }
+
+    pub(crate) fn own_id(&self) -> Option<u64> {
+        self.members.iter().find(|member| member.name == self.name).map(|member| member.id)
+    }
+
+    pub(crate) fn other_addresses(&self) -> Vec<String> {
+        self.members
+            .iter()
+            .filter(|member| member.name != self.name)
+            .map(|member| member.peer_address.clone())
+            .collect()
+    }
+}
+
+/// The hash of etcd's ids.
+pub(crate) fn short_hash(bytes: &[u8]) -> u64 {
+    u64::from_be_bytes(*digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref().first_chunk().expect("20 bytes"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_member_has_etcds_id() {
+        assert_eq!(InitialCluster::read(&mut Flags::default()).unwrap().own_id(), Some(0x8e9e_05c5_2164_694d));
+    }
+}

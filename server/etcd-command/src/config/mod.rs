@@ -1,0 +1,155 @@
+//! etcd's configuration in the store's terms. Defaults are etcd's, except that timeouts adapt and there is no quota.
+
+pub(crate) mod cluster;
+mod jwt;
+pub(crate) mod sources;
+pub(crate) mod tls;
+pub(crate) mod url;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use raft_node::{Compaction, Timing};
+use server_etcd::Settings;
+use trireme_envtest::Flags;
+
+use self::cluster::{DEFAULT_PEER_URL, InitialCluster};
+use self::tls::{Protocols, TlsFlags};
+use self::url::Url;
+
+const DEFAULT_CLIENT_URL: &str = "http://localhost:2379";
+/// Half of the largest message between members.
+const REQUEST_BYTES_MAX: usize = 32 << 20;
+/// etcd's shortest interval of progress notifications.
+const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// etcd's longest interval of periodic compactions.
+const COMPACTION_INTERVAL_MAX: Duration = Duration::from_secs(3600);
+/// etcd's default.
+const TOKEN_TTL_S: u64 = 300;
+
+pub(crate) struct Config {
+    pub(crate) cluster: InitialCluster,
+    pub(crate) data_dir: PathBuf,
+    /// Where etcd kept its log.
+    pub(crate) wal_dir: PathBuf,
+    pub(crate) listen_clients: Vec<Url>,
+    pub(crate) listen_metrics: Vec<Url>,
+    pub(crate) listen_peers: Vec<Url>,
+    /// URLs, separated by commas.
+    pub(crate) advertised_clients: String,
+    pub(crate) client_tls: TlsFlags,
+    pub(crate) peer_tls: TlsFlags,
+    /// Whether a peer's certificate must name the address that it connects from.
+    pub(crate) verifies_peer_addresses: bool,
+    pub(crate) api: Settings,
+    pub(crate) timing: Timing,
+    pub(crate) compaction: Compaction,
+    pub(crate) kept_revisions: Option<u64>,
+    pub(crate) forces_new_cluster: bool,
+    pub(crate) skips_syncs: bool,
+    pub(crate) log_filter: String,
+    pub(crate) logs_json: bool,
+}
+
+impl Config {
+    pub(crate) fn read(mut given: Flags) -> Result<Self> {
+        let flags = &mut given;
+        let cluster = InitialCluster::read(flags)?;
+        let data_dir: PathBuf = flags.take("data-dir")?.unwrap_or_else(|| format!("{}.etcd", cluster.name).into());
+        let mut listen_clients = Url::take(flags, "listen-client-urls", Some(DEFAULT_CLIENT_URL))?;
+        listen_clients.extend(Url::take(flags, "listen-client-http-urls", None)?);
+        let listen_peers = Url::take(flags, "listen-peer-urls", Some(DEFAULT_PEER_URL))?;
+        let advertised = Url::take(flags, "advertise-client-urls", Some(&listen_clients[0].to_string()))?;
+        let protocols = Protocols::read(flags)?;
+        let (compaction, kept_revisions) = compaction(flags)?;
+        Ok(Self {
+            wal_dir: flags.take("wal-dir")?.unwrap_or_else(|| data_dir.join("member/wal")),
+            listen_metrics: Url::take(flags, "listen-metrics-urls", None)?,
+            advertised_clients: advertised.iter().map(Url::to_string).collect::<Vec<_>>().join(","),
+            client_tls: TlsFlags::read(flags, "client", &advertised, protocols.clone(), &data_dir)?,
+            peer_tls: TlsFlags::read(flags, "peer", &listen_peers, protocols, &data_dir)?,
+            verifies_peer_addresses: flags.take_bool("peer-skip-client-san-verification")? != Some(true),
+            api: api_settings(flags, cluster.peer_url.scheme())?,
+            timing: Timing {
+                heartbeat: flags.take("heartbeat-interval")?.map_or(Timing::default().heartbeat, Duration::from_millis),
+                election: flags.take("election-timeout")?.map(Duration::from_millis),
+                ..Timing::default()
+            },
+            forces_new_cluster: flags.take_bool("force-new-cluster")? == Some(true),
+            skips_syncs: flags.take_bool("unsafe-no-fsync")? == Some(true),
+            log_filter: log_filter(flags)?,
+            logs_json: flags.take::<String>("log-format")?.is_none_or(|format| format == "json"),
+            cluster,
+            data_dir,
+            listen_clients,
+            listen_peers,
+            compaction,
+            kept_revisions,
+        })
+    }
+
+    /// The store's own data directory, beside etcd's `member`.
+    pub(crate) fn store_dir(&self) -> PathBuf {
+        self.data_dir.join("trireme")
+    }
+}
+
+fn log_filter(flags: &mut Flags) -> Result<String> {
+    Ok(match flags.take::<String>("log-level")?.map(|level| level.to_lowercase()).as_deref() {
+        None | Some("info") => "info,openraft=error",
+        Some("debug") => "info,trireme=debug,raft_node=debug,openraft=error",
+        Some("warn") => "warn,openraft=error",
+        Some("error" | "panic" | "fatal") => "error",
+        Some(other) => bail!("--log-level must be debug, info, warn or error, not {other:?}"),
+    }
+    .to_owned())
+}
+
+fn api_settings(flags: &mut Flags, peer_scheme: &'static str) -> Result<Settings> {
+    let default = Settings::default();
+    let mut settings = Settings {
+        peer_scheme,
+        request_bytes_max: flags.take("max-request-bytes")?.unwrap_or(default.request_bytes_max),
+        txn_ops_max: flags.take("max-txn-ops")?.unwrap_or(default.txn_ops_max),
+        quota_bytes: flags.take::<i64>("quota-backend-bytes")?.filter(|bytes| *bytes > 0).map(i64::cast_unsigned),
+        token_ttl: Duration::from_secs(flags.take("auth-token-ttl")?.filter(|ttl_s| *ttl_s > 0).unwrap_or(TOKEN_TTL_S)),
+        // As in etcd, a cost that bcrypt does not have means the default.
+        bcrypt_cost: flags.take("bcrypt-cost")?.filter(|cost| (4..=31).contains(cost)).unwrap_or(default.bcrypt_cost),
+        has_gateway: flags.take_bool("enable-grpc-gateway")? != Some(false),
+        times_calls: flags.take::<String>("metrics")?.is_some_and(|detail| detail == "extensive"),
+        ..default
+    };
+    ensure!(settings.request_bytes_max <= REQUEST_BYTES_MAX, "--max-request-bytes must be at most {REQUEST_BYTES_MAX}");
+    if let Some(text) = flags.take::<String>("watch-progress-notify-interval")? {
+        let interval =
+            api_duration::flag::duration(&text).map_err(|why| anyhow!("--watch-progress-notify-interval: {why}"))?;
+        if !interval.is_zero() {
+            settings.progress_interval = interval.max(PROGRESS_INTERVAL_MIN);
+        }
+    }
+    if let Some(value) = flags.take::<String>("auth-token")? {
+        jwt::configure(&value, &mut settings).context("--auth-token")?;
+    }
+    Ok(settings)
+}
+
+/// The compaction by age, and the number of revisions to keep.
+fn compaction(flags: &mut Flags) -> Result<(Compaction, Option<u64>)> {
+    let retention: String = flags.take("auto-compaction-retention")?.unwrap_or_else(|| "0".to_owned());
+    let by_age = |keep: Duration| Compaction { every: keep.min(COMPACTION_INTERVAL_MAX), keep };
+    match flags.take::<String>("auto-compaction-mode")?.as_deref() {
+        None | Some("periodic") => {
+            let unit = if retention.parse::<u64>().is_ok() { "h" } else { "" };
+            let keep = api_duration::flag::duration(&(retention + unit))
+                .map_err(|why| anyhow!("--auto-compaction-retention: {why}"))?;
+            Ok((by_age(keep), None))
+        }
+        Some("revision") => {
+            let revisions: u64 =
+                retention.parse().context("--auto-compaction-retention must be a number of revisions")?;
+            Ok((by_age(Duration::ZERO), (revisions > 0).then_some(revisions)))
+        }
+        Some(other) => bail!("--auto-compaction-mode must be periodic or revision, not {other:?}"),
+    }
+}

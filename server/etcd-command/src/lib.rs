@@ -1,0 +1,148 @@
+//! `trireme etcd`, and the binary under the name `etcd`: translates etcd's configuration onto the store.
+//!
+//! `config` reads the flags, `peer_port` and `tls` connect members as etcd's flags say, and `bootstrap` finds the member's cluster.
+//! `move_in` converts the data directory of a stopped etcd. `docs/reference/etcd.md` is the manual.
+
+mod background;
+mod bootstrap;
+mod config;
+mod move_in;
+mod peer_port;
+mod tls;
+
+use std::ffi::OsString;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use futures::future::LocalBoxFuture;
+use raft_node::{Autopilot, FEATURE_LEVEL, Limits, Node, NodeConfig, PeerTls, Scrub};
+use raft_state::store::MemberKind;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use trireme_etcd_port::{Audience, EtcdPort};
+use trireme_pki::keyring::Keyring;
+use trireme_process::{say, shutdown, systemd};
+
+use crate::background::PeerMetrics;
+use crate::config::Config;
+use crate::config::sources::{self, Sources};
+use crate::peer_port::PeerPort;
+
+/// `trireme etcd`
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = sources::help())]
+pub struct Args {
+    /// etcd's flags. Its ETCD_* variables and its configuration file work too.
+    #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
+    flags: Vec<OsString>,
+}
+
+impl Args {
+    /// The arguments of a command line whose program is named `etcd`.
+    pub fn of_program(line: &[OsString]) -> Option<Self> {
+        let (program, flags) = line.split_first()?;
+        Path::new(program).ends_with("etcd").then(|| Self { flags: flags.to_vec() })
+    }
+}
+
+/// Runs a member until it gets a signal or is removed. `start_logging` takes a filter, and whether to write JSON.
+pub fn run(args: Args, start_logging: fn(&str, bool)) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let flags = sources::command_line(&args.flags)?;
+        if flags.asks_for_help() {
+            say!("Usage: etcd [flags]\n\n{}", sources::help());
+            return Ok(());
+        }
+        if flags.has("version") {
+            say!("etcd Version: {}\nTrireme Version: {}", server_etcd::API_VERSION, env!("CARGO_PKG_VERSION"));
+            return Ok(());
+        }
+        let Sources { flags, warnings } = Sources::merge(flags, std::env::vars_os())?;
+        let config = Config::read(flags)?;
+        if !tracing::dispatcher::has_been_set() {
+            start_logging(&config.log_filter, config.logs_json);
+        }
+        for warning in warnings {
+            tracing::warn!("{warning}");
+        }
+        serve(Arc::new(config)).await
+    })
+}
+
+async fn serve(config: Arc<Config>) -> Result<()> {
+    let mut stop = shutdown::on_signal()?;
+    trireme_process::open_files::raise_limit();
+    if config.skips_syncs
+        && let Err(error) = trireme_envtest::skip_syncs()
+    {
+        tracing::warn!(%error, "--unsafe-no-fsync has no effect: this system has no seccomp");
+    }
+    let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&config.data_dir);
+    made.with_context(|| format!("creating {}", config.data_dir.display()))?;
+    let ports = client_ports(&config)?;
+    let peer_port = PeerPort::open(config.clone())?;
+    let starting = systemd::waiting_for_peers("waits for the other members", Box::pin(start(&config, &peer_port)));
+    let node = tokio::select! {
+        node = starting => node?,
+        () = shutdown::requested(&mut stop) => return Ok(()),
+    };
+    peer_port.follow(&node);
+    let peers = PeerMetrics::start(node.clone(), peer_port.traffic());
+    tokio::spawn(background::announce_ready(node.clone()));
+    if let Some(revisions) = config.kept_revisions {
+        tokio::spawn(background::compact_by_revision(node.clone(), revisions));
+    }
+    trireme_master::etcd_member::serve(node, ports, config.api.clone(), Box::new(move |page| peers.write(page)), stop)
+        .await
+}
+
+fn client_ports(config: &Config) -> Result<Vec<EtcdPort>> {
+    let clients = if config.client_tls.verifies_clients { Audience::EveryoneByName } else { Audience::Everyone };
+    let mut ports = Vec::new();
+    for (urls, audience) in [(&config.listen_clients, clients), (&config.listen_metrics, Audience::Monitoring)] {
+        for url in urls {
+            let tls = url.is_tls.then(|| tls::reloading(&config.client_tls, tls::server)).transpose()?;
+            ports.push(EtcdPort::new(TcpListener::from_std(url.bind()?)?, tls, audience));
+        }
+    }
+    Ok(ports)
+}
+
+async fn start(config: &Config, peer_port: &PeerPort) -> Result<Arc<Node>> {
+    // etcd's API stores no encrypted values, so the key is never used.
+    let keyring = Arc::new(Keyring::generate()?);
+    let cluster_id = bootstrap::find_cluster(config, peer_port, keyring.clone()).await?;
+    peer_port.set_cluster(&cluster_id);
+    let is_founder = cluster_id == config.cluster.new_id();
+    let (_, tls) = watch::channel(PeerTls { external: Some(Arc::new(peer_port.clone())), ..PeerTls::default() });
+    let limits = Limits::default();
+    let autopilot = Autopilot::default();
+    let node = NodeConfig {
+        id: if is_founder { config.cluster.own_id().unwrap_or(0) } else { bootstrap::stored_id(config)? },
+        name: config.cluster.name.clone(),
+        cluster_id,
+        kind: MemberKind::Master,
+        peer_address: config.cluster.peer_url.address.clone(),
+        api_address: String::new(),
+        etcd_url: config.advertised_clients.clone(),
+        data_dir: config.store_dir(),
+        peer_listen: peer_port.address()?,
+        initial_members: if is_founder { config.cluster.members.clone() } else { Vec::new() },
+        peers: if is_founder { Vec::new() } else { config.cluster.other_addresses() },
+        tls,
+        keyring,
+        timing: config.timing,
+        compaction: config.compaction,
+        limits: Limits { proposal_bytes: limits.proposal_bytes + config.api.request_bytes_max, ..limits },
+        scrub: Scrub::default(),
+        autopilot: Autopilot {
+            fresh: autopilot.fresh.max(config.timing.heartbeat * 4),
+            allows_even_voters: true,
+            ..autopilot
+        },
+        level: FEATURE_LEVEL,
+    };
+    Node::start(node).await.context("starting the store")
+}

@@ -1,0 +1,237 @@
+//! The peer port under etcd's flags. It carries Raft, and answers two questions of members that have no store yet.
+//!
+//! A connection that begins with [`ASK_REPORT`] gets a [`Report`] in JSON. One that begins with [`ASK_DATA`] gets etcd's data, until
+//! the cluster has begun. Both need the same certificate as Raft.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use futures::future::{BoxFuture, join_all};
+use raft_node::{AdmitPeer, ExternalTransport, Node, PeerIo};
+use raft_state::store::{MemberKind, Store, StoreStatus};
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ServerConfig};
+use serde::{Deserialize, Serialize};
+use server_etcd::metrics::Traffic;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+use tokio::time::timeout;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+use trireme_etcd_port::Counted;
+
+use crate::config::Config;
+use crate::config::url::host;
+use crate::move_in::source::{Position, Source};
+use crate::move_in::transfer;
+use crate::tls;
+
+/// The questions. They are equally long, and HTTP/2 begins with another letter. An etcd answers them with an error.
+const ASK_REPORT: &[u8] = b"TRIREME/1 info\n";
+pub(crate) const ASK_DATA: &[u8] = b"TRIREME/1 data\n";
+
+/// How long a handshake or a report may take: DNS, TCP and TLS to a distant peer, with lost packets.
+const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
+/// The pause after an error of `accept`: file descriptors have run out, until other connections end.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Far above the report of any cluster.
+const REPORT_BYTES_MAX: u64 = 1 << 20;
+/// What one system call reads. rustls alone would make one for every 4 KiB.
+const READ_BYTES: usize = 32 << 10;
+
+/// What a member says of itself.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Report {
+    /// The etcd data in its directory.
+    pub(crate) etcd: Option<Position>,
+    /// The id of its cluster, once it knows it.
+    pub(crate) cluster: Option<String>,
+    /// The peer addresses of the members; empty until the cluster has committed an entry.
+    pub(crate) members: Vec<String>,
+}
+
+type ServerTls = Option<watch::Sender<Arc<ServerConfig>>>;
+
+/// The port. Clones share it.
+#[derive(Clone)]
+pub(crate) struct PeerPort(Arc<Shared>);
+
+struct Shared {
+    config: Arc<Config>,
+    listeners: Vec<(std::net::TcpListener, ServerTls)>,
+    client_tls: Option<watch::Sender<Arc<ClientConfig>>>,
+    traffic: Arc<Traffic>,
+    source: Option<Source>,
+    cluster: OnceLock<String>,
+    status: OnceLock<watch::Receiver<StoreStatus>>,
+    /// Accepts connections until Raft does.
+    early_task: OnceLock<AbortHandle>,
+}
+
+impl PeerPort {
+    /// Binds the port, inspects etcd's data, and begins to answer questions.
+    pub(crate) fn open(config: Arc<Config>) -> Result<Self> {
+        let mut listeners = Vec::new();
+        for url in &config.listen_peers {
+            listeners
+                .push((url.bind()?, url.is_tls.then(|| tls::reloading(&config.peer_tls, tls::server)).transpose()?));
+        }
+        let port = Self(Arc::new(Shared {
+            listeners,
+            client_tls: config
+                .cluster
+                .peer_url
+                .is_tls
+                .then(|| tls::reloading(&config.peer_tls, tls::client))
+                .transpose()?,
+            traffic: Arc::default(),
+            source: Source::find(&config)?,
+            cluster: OnceLock::new(),
+            status: OnceLock::new(),
+            early_task: OnceLock::new(),
+            config,
+        }));
+        port.0.early_task.get_or_init(|| tokio::spawn(port.clone().accept_all(Arc::new(drop))).abort_handle());
+        Ok(port)
+    }
+
+    pub(crate) fn address(&self) -> io::Result<SocketAddr> {
+        self.0.listeners[0].0.local_addr()
+    }
+
+    pub(crate) fn traffic(&self) -> Arc<Traffic> {
+        self.0.traffic.clone()
+    }
+
+    pub(crate) fn source(&self) -> Option<&Source> {
+        self.0.source.as_ref()
+    }
+
+    pub(crate) fn set_cluster(&self, id: &str) {
+        self.0.cluster.get_or_init(|| id.to_owned());
+    }
+
+    /// Reports the members of this node from now on.
+    pub(crate) fn follow(&self, node: &Node) {
+        self.0.status.get_or_init(|| node.status());
+    }
+
+    /// Asks a peer for its report.
+    pub(crate) async fn ask_report(&self, address: &str) -> Result<Report> {
+        let mut answer = self.ask(address, ASK_REPORT).await?.take(REPORT_BYTES_MAX);
+        let mut text = Vec::new();
+        timeout(HANDSHAKE_LIMIT, answer.read_to_end(&mut text)).await??;
+        serde_json::from_slice(&text).ok().context("it runs etcd, or has other TLS flags")
+    }
+
+    /// Sends a question. The answer follows on the connection.
+    pub(crate) async fn ask(&self, address: &str, question: &[u8]) -> io::Result<Box<dyn PeerIo>> {
+        let asked = async {
+            let socket = TcpStream::connect(address).await?;
+            raft_node::set_peer_socket_options(&socket)?;
+            let mut stream = self.secure(Box::new(socket), address).await?;
+            stream.write_all(question).await?;
+            stream.flush().await.map(|()| stream)
+        };
+        timeout(HANDSHAKE_LIMIT, asked).await?
+    }
+
+    fn members(&self) -> Vec<String> {
+        let status =
+            self.0.status.get().map(|status| status.borrow().clone()).filter(|status| status.applied_index > 0);
+        let members = status.into_iter().flat_map(|status| status.members);
+        members.filter(|member| member.kind != MemberKind::Leaving).map(|member| member.peer_address).collect()
+    }
+
+    async fn accept_all(self, admit: AdmitPeer) {
+        join_all(self.0.listeners.iter().map(|(socket, tls)| self.accept(socket, tls, &admit))).await;
+    }
+
+    async fn accept(&self, socket: &std::net::TcpListener, tls: &ServerTls, admit: &AdmitPeer) {
+        // A copy of the socket belongs to the current runtime.
+        let listener = match socket.try_clone().and_then(TcpListener::from_std) {
+            Ok(listener) => listener,
+            Err(error) => return tracing::error!(%error, "cannot listen for peers"),
+        };
+        loop {
+            match listener.accept().await {
+                Ok((socket, from)) => {
+                    let served =
+                        self.clone().serve(socket, tls.as_ref().map(|latest| latest.borrow().clone()), admit.clone());
+                    tokio::spawn(async move {
+                        served.await.map_err(|error| tracing::debug!(%from, "a peer's connection ended: {error:#}"))
+                    });
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a peer");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    async fn serve(self, socket: TcpStream, tls: Option<Arc<ServerConfig>>, admit: AdmitPeer) -> Result<()> {
+        let mut stream = BufReader::new(timeout(HANDSHAKE_LIMIT, self.authenticate(socket, tls)).await??);
+        if timeout(HANDSHAKE_LIMIT, stream.fill_buf()).await??.first() != ASK_REPORT.first() {
+            admit(Box::new(stream));
+            return Ok(());
+        }
+        let mut question = [0; ASK_REPORT.len()];
+        timeout(HANDSHAKE_LIMIT, stream.read_exact(&mut question)).await??;
+        let members = self.members();
+        if question == ASK_REPORT {
+            let etcd = self.source().map(|source| source.position.clone());
+            stream
+                .write_all(&serde_json::to_vec(&Report { etcd, cluster: self.0.cluster.get().cloned(), members })?)
+                .await?;
+        } else if let (ASK_DATA, [], Some(source)) = (&question[..], &members[..], self.source()) {
+            transfer::send(source.clone(), self.0.config.clone(), &mut stream).await?;
+        }
+        Ok(stream.shutdown().await?)
+    }
+
+    async fn authenticate(&self, socket: TcpStream, tls: Option<Arc<ServerConfig>>) -> Result<Box<dyn PeerIo>> {
+        raft_node::set_peer_socket_options(&socket)?;
+        let ip = socket.peer_addr()?.ip().to_canonical();
+        let socket = Counted(socket, self.traffic());
+        let Some(tls) = tls else { return Ok(Box::new(socket)) };
+        let stream = TlsAcceptor::from(tls).accept(BufReader::with_capacity(READ_BYTES, socket)).await?;
+        if let (true, Some([certificate, ..])) =
+            (self.0.config.verifies_peer_addresses, stream.get_ref().1.peer_certificates())
+        {
+            let addresses = [self.members(), self.0.config.cluster.other_addresses()].concat();
+            let hosts = addresses.iter().map(|address| host(address).to_owned()).collect();
+            if !tls::is_for_address(certificate, ip, hosts).await {
+                tracing::warn!("rejected connection: the peer's certificate does not name its address {ip}");
+                bail!("rejected");
+            }
+        }
+        Ok(Box::new(stream))
+    }
+}
+
+impl ExternalTransport for PeerPort {
+    fn listen(&self, admit: AdmitPeer) -> BoxFuture<'static, ()> {
+        if let Some(task) = self.0.early_task.get() {
+            task.abort();
+        }
+        Box::pin(self.clone().accept_all(admit))
+    }
+
+    fn secure(&self, stream: Box<dyn PeerIo>, address: &str) -> BoxFuture<'static, io::Result<Box<dyn PeerIo>>> {
+        let stream = Counted(stream, self.traffic());
+        let tls = self.0.client_tls.as_ref().map(|latest| TlsConnector::from(latest.borrow().clone()));
+        let name = ServerName::try_from(host(address).to_owned()).map_err(io::Error::other);
+        Box::pin(async move {
+            let secured: Box<dyn PeerIo> = match tls {
+                Some(tls) => Box::new(tls.connect(name?, stream).await?),
+                None => Box::new(stream),
+            };
+            Ok(secured)
+        })
+    }
+}

@@ -1,0 +1,260 @@
+//! TLS with the user's own certificates, checked as etcd checks them.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use raft_node::Certificate;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, ServerConfig,
+    SignatureScheme,
+};
+use tokio::sync::watch;
+use trireme_pki::{CertifiedKey, reload};
+use x509_parser::prelude::{GeneralName, parse_x509_certificate, parse_x509_crl, parse_x509_pem};
+
+use crate::config::tls::TlsFlags;
+
+/// Builds a configuration now, and again whenever one of its files changes.
+pub(crate) fn reloading<T: Send + Sync + 'static>(
+    flags: &TlsFlags,
+    build: fn(&TlsFlags) -> Result<T>,
+) -> Result<watch::Sender<Arc<T>>> {
+    if let (Some(hosts), Some([certificate, _])) = (&flags.self_signed_hosts, &flags.pair)
+        && !certificate.exists()
+    {
+        let new = rcgen::generate_simple_self_signed(hosts.clone())?;
+        CertifiedKey { cert_pem: new.cert.pem(), key_pem: new.signing_key.serialize_pem() }.write(certificate)?;
+    }
+    let latest = watch::Sender::new(Arc::new(build(flags)?));
+    let files =
+        flags.pair.iter().chain(&flags.outgoing_pair).flatten().chain(&flags.ca).chain(&flags.crl).cloned().collect();
+    let flags = flags.clone();
+    let sender = latest.clone();
+    tokio::spawn(reload::watch_files(files, move || build(&flags).map(|new| drop(sender.send_replace(Arc::new(new))))));
+    Ok(latest)
+}
+
+/// The configuration of a listener.
+pub(crate) fn server(flags: &TlsFlags) -> Result<ServerConfig> {
+    let TlsFlags { prefix, protocols, .. } = flags;
+    let missing = || format!("an https URL needs --{prefix}cert-file and --{prefix}key-file, or --{prefix}auto-tls");
+    let files = flags.pair.as_ref().with_context(missing)?;
+    let (chain, key) = read_pair(files)?;
+    let restricts = flags.verifies_clients || !flags.allowed_names.is_empty() || !flags.allowed_hosts.is_empty();
+    ensure!(flags.ca.is_some() || !restricts, "verifying certificates needs --{prefix}trusted-ca-file");
+    let verifier = match &flags.ca {
+        None => WebPkiClientVerifier::no_client_auth(),
+        Some(ca) => Arc::new(ClientVerifier {
+            chain: WebPkiClientVerifier::builder(Arc::new(roots(ca)?)).build()?,
+            revoked: flags.crl.as_deref().map(revoked_serials).transpose()?.unwrap_or_default(),
+            allowed_names: flags.allowed_names.clone(),
+            allowed_hosts: flags.allowed_hosts.clone(),
+        }),
+    };
+    let builder =
+        ServerConfig::builder_with_provider(protocols.provider.clone()).with_protocol_versions(&protocols.versions)?;
+    let config = builder.with_client_cert_verifier(verifier).with_single_cert(chain, key);
+    let mut config = config.with_context(|| format!("using {} and its key", files[0].display()))?;
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    Ok(config)
+}
+
+/// The configuration of connections to peers.
+pub(crate) fn client(flags: &TlsFlags) -> Result<ClientConfig> {
+    let provider = &flags.protocols.provider;
+    let builder =
+        ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(&flags.protocols.versions)?;
+    let builder = match &flags.ca {
+        Some(ca) => builder.with_root_certificates(roots(ca)?),
+        None if flags.self_signed_hosts.is_some() => builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(AnyServer(provider.signature_verification_algorithms))),
+        None => {
+            let mut system = RootCertStore::empty();
+            system.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            builder.with_root_certificates(system)
+        }
+    };
+    Ok(match flags.outgoing_pair.as_ref().or(flags.pair.as_ref()).map(read_pair).transpose()? {
+        Some((chain, key)) => builder.with_client_auth_cert(chain, key)?,
+        None => builder.with_no_client_auth(),
+    })
+}
+
+fn parse_file<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T>) -> Result<T> {
+    std::fs::read(path)
+        .map_err(Into::into)
+        .and_then(|bytes| parse(&bytes))
+        .with_context(|| format!("reading {}", path.display()))
+}
+
+fn read_pair([certificate, key]: &[PathBuf; 2]) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)> {
+    let chain = parse_file(certificate, |pem| Ok(CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>()?))?;
+    Ok((chain, parse_file(key, |pem| Ok(PrivateKeyDer::from_pem_slice(pem)?))?))
+}
+
+fn roots(path: &Path) -> Result<RootCertStore> {
+    parse_file(path, |pem| trireme_pki::tls::roots(&String::from_utf8_lossy(pem)))
+}
+
+/// The serial numbers in a revocation list, which is PEM or DER.
+fn revoked_serials(path: &Path) -> Result<Vec<String>> {
+    parse_file(path, |bytes| {
+        let der = parse_x509_pem(bytes).map_or_else(|_| bytes.to_vec(), |(_, block)| block.contents);
+        let (_, list) = parse_x509_crl(&der).map_err(|error| anyhow!("{error}"))?;
+        Ok(list.iter_revoked_certificates().map(|revoked| format!("{:x}", revoked.serial())).collect())
+    })
+}
+
+fn is_for_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    let (Ok(parsed), Ok(name)) = (ParsedCertificate::try_from(certificate), ServerName::try_from(host)) else {
+        return false;
+    };
+    rustls::client::verify_server_name(&parsed, &name).is_ok()
+}
+
+/// Whether a certificate names the address that its holder connects from, or names no host at all. A wildcard matches through
+/// the hosts of the members.
+pub(crate) async fn is_for_address(certificate: &CertificateDer<'_>, ip: IpAddr, mut hosts: Vec<String>) -> bool {
+    let Ok((_, parsed)) = parse_x509_certificate(certificate) else { return false };
+    let Ok(extension) = parsed.subject_alternative_name() else { return false };
+    let names = extension.map_or(&[][..], |extension| &extension.value.general_names);
+    let names_a_host = names.iter().any(|name| matches!(name, GeneralName::DNSName(_) | GeneralName::IPAddress(_)));
+    if !names_a_host || is_for_host(certificate, &ip.to_string()) {
+        return true;
+    }
+    for name in names {
+        if let GeneralName::DNSName(host) = name {
+            hosts.push((*host).to_owned());
+        }
+    }
+    hosts.retain(|host| is_for_host(certificate, host));
+    for host in hosts {
+        if tokio::net::lookup_host((host, 0)).await.is_ok_and(|mut found| found.any(|address| address.ip() == ip)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Verifies a client's chain, then the revocation list and the allowed names.
+#[derive(Debug)]
+struct ClientVerifier {
+    chain: Arc<dyn ClientCertVerifier>,
+    revoked: Vec<String>,
+    allowed_names: Vec<String>,
+    allowed_hosts: Vec<String>,
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let verify = || {
+            let verified = self.chain.verify_client_cert(leaf, intermediates, now)?;
+            let parse = |der: &CertificateDer<'_>| Certificate::parse(der).ok_or(CertificateError::BadEncoding);
+            for certificate in intermediates.iter().chain([leaf]) {
+                if self.revoked.contains(&parse(certificate)?.serial) {
+                    return Err(Error::from(CertificateError::Revoked));
+                }
+            }
+            let has_name = self.allowed_names.is_empty() || self.allowed_names.contains(&parse(leaf)?.user);
+            let has_host =
+                self.allowed_hosts.is_empty() || self.allowed_hosts.iter().any(|host| is_for_host(leaf, host));
+            if has_name && has_host { Ok(verified) } else { Err(CertificateError::NotValidForName.into()) }
+        };
+        verify().inspect_err(|error| tracing::warn!("rejected connection: {error}"))
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.chain.root_hint_subjects()
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.chain.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.chain.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.chain.supported_verify_schemes()
+    }
+}
+
+/// Accepts every certificate: as in etcd, `--peer-auto-tls` encrypts and does not authenticate.
+#[derive(Debug)]
+struct AnyServer(WebPkiSupportedAlgorithms);
+
+impl ServerCertVerifier for AnyServer {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        rustls::crypto::verify_tls12_signature(message, certificate, signature, &self.0)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        rustls::crypto::verify_tls13_signature(message, certificate, signature, &self.0)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_peers_certificate_must_name_its_address() {
+        for (host, expected) in
+            [(Some("127.0.0.1"), true), (Some("localhost"), true), (Some("127.0.0.2"), false), (None, true)]
+        {
+            let new = rcgen::generate_simple_self_signed(Vec::from_iter(host.map(str::to_owned))).unwrap();
+            let members = vec!["localhost".to_owned()];
+            assert_eq!(is_for_address(new.cert.der(), [127, 0, 0, 1].into(), members).await, expected, "{host:?}");
+        }
+    }
+}
