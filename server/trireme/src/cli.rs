@@ -52,6 +52,8 @@ enum Command {
     Dev(crate::dev::Args),
     /// Make a folder for KUBEBUILDER_ASSETS, in which Trireme is envtest's kube-apiserver and etcd.
     Envtest(trireme_envtest::Args),
+    /// Run in etcd's place, with etcd's flags and data directory.
+    Etcd(trireme_etcd_command::Args),
     /// Run a front door: one address for the API of all masters.
     FrontDoor(crate::front_door::Args),
     /// Run a node's pod network, service proxy and DNS beside a stock kubelet.
@@ -94,11 +96,17 @@ pub fn run() -> Result<()> {
         trireme_process::open_files::raise_limit();
         return block_on(program);
     }
+    if let Some(args) = trireme_etcd_command::Args::of_program(&line) {
+        return block_on(trireme_etcd_command::run(args, start_logging));
+    }
     let line = crate::settings::merge(&Cli::command(), line)?;
     let cli = Cli::parse_from(line);
     // The log of a rehearsal's master would hide its report.
     let is_quiet = matches!(cli.command, Command::Import(_)) && cli.log == DEFAULT_LOG;
-    start_logging(if is_quiet { "error" } else { &cli.log }, cli.log_json);
+    // etcd's own flags configure its log.
+    if !matches!(cli.command, Command::Etcd(_)) || cli.log != DEFAULT_LOG || cli.log_json {
+        start_logging(if is_quiet { "error" } else { &cli.log }, cli.log_json);
+    }
     // The programs that a node starts would inherit it.
     if !matches!(cli.command, Command::Agent(_) | Command::Network(_) | Command::Local(_)) {
         trireme_process::open_files::raise_limit();
@@ -122,6 +130,7 @@ pub fn run() -> Result<()> {
             Command::Agent(args) => trireme_agent::run(*args).await,
             Command::Dev(args) => crate::dev::run(args).await,
             Command::Envtest(args) => trireme_envtest::make_assets(&args),
+            Command::Etcd(args) => trireme_etcd_command::run(args, start_logging).await,
             Command::FrontDoor(args) => crate::front_door::run(args).await,
             Command::Network(args) => trireme_agent::network::run(args).await,
             Command::Top(args) => trireme_admin::top::run(args).await,

@@ -28,6 +28,7 @@ const SOLE_OWNERS: &[(&str, &[&str])] = &[
     (
         "rcgen",
         &[
+            "trireme-etcd-command",
             "server-kubelet",
             "trireme-admin",
             "trireme-agent",
