@@ -28,10 +28,10 @@ const SOLE_OWNERS: &[(&str, &[&str])] = &[
     (
         "rcgen",
         &[
-            "trireme-etcd-command",
             "server-kubelet",
             "trireme-admin",
             "trireme-agent",
+            "trireme-etcd-command",
             "trireme-join",
             "trireme-master",
             "trireme-outbound",

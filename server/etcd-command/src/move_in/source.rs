@@ -177,3 +177,18 @@ fn open_database(config: &Config) -> Result<(File, u64)> {
     (&file).take(FINGERPRINT_BYTES).read_to_end(&mut first)?;
     Ok((file, short_hash(&first)))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A member that cannot read its record refuses to start.
+    #[test]
+    fn the_first_format_of_the_record_is_read() {
+        let text = r#"{"position":{"cluster_id":1,"member_id":2,"last":[3,5],"applied":4,"nonce":6,
+            "members":[{"id":2,"name":"a","address":"a:2380"}]},"fingerprint":7,
+            "token_key":[8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8]}"#;
+        let source: Source = serde_json::from_str(text).unwrap();
+        assert_eq!((source.position.last, source.fingerprint, source.token_key), ((3, 5), 7, [8; 32]));
+    }
+}
