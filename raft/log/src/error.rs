@@ -44,6 +44,14 @@ pub enum Error {
         /// Position and kind of the damage.
         detail: String,
     },
+    /// A record has the right checksum, and the keyring does not decrypt it.
+    #[error(
+        "wrong key: secrets.key does not decrypt the Secret of revision {revision}. The data is intact: put this cluster's secrets.key into --tls-dir, from another master or the recovery key"
+    )]
+    WrongKey {
+        /// The revision of the record.
+        revision: u64,
+    },
     /// The log's database has met a damaged block and accepts no more writes. The next start finds out whether live records
     /// are damaged.
     #[error("the log's database takes no more writes ({why}); the next start makes it anew from what lives in it")]
@@ -75,7 +83,11 @@ impl Error {
                 error.kind() == rocksdb::ErrorKind::Corruption
                     || missing.iter().any(|text| error.as_ref().contains(text))
             }
-            Self::File { .. } | Self::InUse { .. } | Self::UnknownVersion { .. } | Self::Refused { .. } => false,
+            Self::File { .. }
+            | Self::InUse { .. }
+            | Self::UnknownVersion { .. }
+            | Self::Refused { .. }
+            | Self::WrongKey { .. } => false,
         }
     }
 
@@ -96,6 +108,7 @@ impl Error {
                 Self::UnknownVersion { what, found: *found, supported: *supported }
             }
             Self::Damaged { what, detail } => Self::Damaged { what, detail: detail.clone() },
+            Self::WrongKey { revision } => Self::WrongKey { revision: *revision },
             Self::Refused { why } => Self::Refused { why: why.clone() },
             Self::TailLost { end, acknowledged } => Self::TailLost { end: *end, acknowledged: *acknowledged },
         }

@@ -6,7 +6,7 @@ use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 
-use raft_state::{Entry, IndexedVersion, Keyring, Refusal, Revision, RevisionKey, Siblings, State};
+use raft_state::{Entry, IndexedVersion, Keyring, Payload, Refusal, Revision, RevisionKey, Siblings, State};
 use rocksdb::DB;
 use rustix::fs::{Advice, fadvise};
 
@@ -148,6 +148,9 @@ impl Reader<'_> {
                         record.key.into(),
                         IndexedVersion { at, create_revision: record.create_revision },
                     ),
+                    None if matches!(record.payload, Some(Payload::Sealed { .. })) => {
+                        return Err(Error::WrongKey { revision: at.revision });
+                    }
                     None => {
                         let detail = format!("revision {}: {}", at.revision, Refusal::NotDecryptable);
                         return Err(Error::Damaged { what: "the state", detail });
