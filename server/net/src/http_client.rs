@@ -10,13 +10,16 @@ use std::task::{Context as Task, Poll};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
-use http::{HeaderValue, Request, Response, header};
+use http::{HeaderMap, HeaderValue, Request, Response, Uri, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use percent_encoding::percent_decode_str;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -25,6 +28,8 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+
+use crate::proxy::ProxyRules;
 
 /// A server that does not accept and shake hands within this is not there.
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
@@ -54,6 +59,7 @@ impl Default for StallLimits {
 #[derive(Clone)]
 pub struct HttpClient {
     tls: Arc<ClientConfig>,
+    proxies: ProxyRules,
 }
 
 impl HttpClient {
@@ -85,7 +91,16 @@ impl HttpClient {
     }
 
     fn trusting(roots: RootCertStore) -> Self {
-        Self { tls: Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()) }
+        Self {
+            tls: Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()),
+            proxies: ProxyRules::default(),
+        }
+    }
+
+    /// The same client, behind proxies.
+    #[must_use]
+    pub fn with_proxies(self, proxies: ProxyRules) -> Self {
+        Self { proxies, ..self }
     }
 
     /// Sends a request with an absolute URI; its answer, whatever its status.
@@ -105,51 +120,91 @@ impl HttpClient {
     /// As [`HttpClient::send`].
     pub fn send_within(
         &self,
-        request: Request<Bytes>,
+        mut request: Request<Bytes>,
         limits: StallLimits,
     ) -> BoxFuture<'_, Result<Response<Incoming>>> {
         Box::pin(async move {
             let uri = request.uri().clone();
-            let host = uri.host().context("a URL without a host")?;
-            let is_tls = uri.scheme_str() == Some("https");
-            let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
+            let (host, port) = host_and_port(&uri)?;
             let place = format!("{host}:{port}");
-            let bare = host.trim_matches(['[', ']']);
-            let connecting = async {
-                let socket = TcpStream::connect((bare, port)).await?;
-                socket.set_nodelay(true)?;
-                anyhow::Ok(socket)
-            };
-            let socket = within(CONNECT_LIMIT, connecting).await.with_context(|| format!("connecting to {place}"))?;
-            let answer = async {
-                if is_tls {
-                    let name = ServerName::try_from(bare.to_owned())?;
-                    let shaking = async { Ok(TlsConnector::from(self.tls.clone()).connect(name, socket).await?) };
-                    exchange(within(CONNECT_LIMIT, shaking).await?, request, limits).await
-                } else {
-                    exchange(socket, request, limits).await
+            let authority = uri.authority().context("a URL without a host")?;
+            request.headers_mut().insert(header::HOST, HeaderValue::from_str(authority.as_str())?);
+            *request.uri_mut() = uri.path_and_query().map_or("/", |path| path.as_str()).parse()?;
+            let stream = match self.proxies.proxy_for(&uri) {
+                None => self.connect(&uri).await?,
+                Some(proxy) => {
+                    let connecting = self.connect_through(&proxy, &uri, &mut request);
+                    connecting.await.with_context(|| format!("reaching {place} through the proxy"))?
                 }
             };
-            answer.await.with_context(|| format!("asking {place}"))
+            exchange(stream, request, limits).await.with_context(|| format!("asking {place}"))
         })
     }
+
+    async fn connect(&self, uri: &Uri) -> Result<Box<dyn Stream>> {
+        let (host, port) = host_and_port(uri)?;
+        let connecting = async {
+            let dialing = async { Ok(TcpStream::connect((host.trim_matches(['[', ']']), port)).await?) };
+            let socket = within(CONNECT_LIMIT, dialing).await?;
+            socket.set_nodelay(true)?;
+            self.secure(uri, Box::new(socket)).await
+        };
+        connecting.await.with_context(|| format!("connecting to {host}:{port}"))
+    }
+
+    /// Adds TLS to a stream, if the URL asks for it.
+    async fn secure(&self, uri: &Uri, stream: Box<dyn Stream>) -> Result<Box<dyn Stream>> {
+        if uri.scheme_str() != Some("https") {
+            return Ok(stream);
+        }
+        let name = ServerName::try_from(host_and_port(uri)?.0.trim_matches(['[', ']']).to_owned())?;
+        let shaking = async { Ok(TlsConnector::from(self.tls.clone()).connect(name, stream).await?) };
+        Ok(Box::new(within(CONNECT_LIMIT, shaking).await?))
+    }
+
+    /// Opens a tunnel for `https://`. For `http://` it addresses the request to the proxy.
+    async fn connect_through(&self, proxy: &str, uri: &Uri, request: &mut Request<Bytes>) -> Result<Box<dyn Stream>> {
+        // No error quotes the URL, which may contain a password.
+        let proxy: Uri = proxy.parse().context("HTTPS_PROXY or HTTP_PROXY is not a URL")?;
+        ensure!(matches!(proxy.scheme_str(), Some("http" | "https")), "the proxy must be http:// or https://");
+        let mut headers = HeaderMap::new();
+        if let Some((login, _)) = proxy.authority().and_then(|authority| authority.as_str().rsplit_once('@')) {
+            let login = STANDARD.encode(percent_decode_str(login).collect::<Vec<u8>>());
+            headers.insert(header::PROXY_AUTHORIZATION, format!("Basic {login}").parse()?);
+        }
+        let stream = self.connect(&proxy).await?;
+        if uri.scheme_str() != Some("https") {
+            *request.uri_mut() = uri.clone();
+            request.headers_mut().extend(headers);
+            return Ok(stream);
+        }
+        let (host, port) = host_and_port(uri)?;
+        let place = format!("{host}:{port}");
+        let mut connect = Request::connect(&place).header(header::HOST, &place).body(Bytes::new())?;
+        connect.headers_mut().extend(headers);
+        let response = exchange(stream, connect, StallLimits::default()).await?;
+        ensure!(response.status().is_success(), "it answered {}", response.status());
+        self.secure(uri, Box::new(TokioIo::new(hyper::upgrade::on(response).await?))).await
+    }
+}
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+fn host_and_port(uri: &Uri) -> Result<(&str, u16)> {
+    let default_port = if uri.scheme_str() == Some("https") { 443 } else { 80 };
+    Ok((uri.host().context("a URL without a host")?, uri.port_u16().unwrap_or(default_port)))
 }
 
 async fn within<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
     timeout(limit, work).await.with_context(|| format!("no answer within {} s", limit.as_secs()))?
 }
 
-async fn exchange<S>(stream: S, mut request: Request<Bytes>, limits: StallLimits) -> Result<Response<Incoming>>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let uri = request.uri().clone();
-    let authority = uri.authority().context("a URL without a host")?;
-    request.headers_mut().insert(header::HOST, HeaderValue::from_str(authority.as_str())?);
-    *request.uri_mut() = uri.path_and_query().map_or("/", |path| path.as_str()).parse()?;
+async fn exchange(stream: Box<dyn Stream>, request: Request<Bytes>, limits: StallLimits) -> Result<Response<Incoming>> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // Ends with the answer. Its errors reach the reader of the answer.
-    tokio::spawn(connection);
+    tokio::spawn(connection.with_upgrades());
     let (parts, rest) = request.into_parts();
     let (sent, mut is_sent) = watch::channel(rest.is_empty());
     let sending = sender.send_request(Request::from_parts(parts, ProgressBody { rest, sent }));
@@ -214,4 +269,38 @@ pub async fn body_within(response: Response<Incoming>, limit: Duration) -> Resul
         ensure!(read.len() <= SMALL_BYTES, "the answer does not end after {SMALL_BYTES} bytes");
     }
     Ok(read.freeze())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_proxy_gets_its_login_and_tunnels_tls() {
+        const TLS_HANDSHAKE: u8 = 22;
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let proxy = format!("a:b%40c@{}", listener.local_addr().unwrap());
+        let rules = ProxyRules { http: proxy.clone(), https: proxy, no_proxy: String::new() };
+        let client = HttpClient::plain().with_proxies(rules);
+        for (url, line, next_byte) in [
+            ("http://s3.test/b?x", "GET http://s3.test/b?x ", None),
+            ("https://s3.test/b?x", "CONNECT s3.test:443 ", Some(TLS_HANDSHAKE)),
+        ] {
+            let serving = async {
+                let (mut socket, _) = listener.accept().await.unwrap();
+                let mut head = String::new();
+                while !head.ends_with("\r\n\r\n") {
+                    head.push(socket.read_u8().await.unwrap().into());
+                }
+                socket.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+                assert!(head.starts_with(line) && head.contains("proxy-authorization: Basic YTpiQGM="), "{head}");
+                assert_eq!(socket.read_u8().await.ok(), next_byte);
+            };
+            let (response, ()) = tokio::join!(client.send(Request::get(url).body(Full::default()).unwrap()), serving);
+            assert_eq!(response.is_ok(), next_byte.is_none(), "{response:?}");
+        }
+    }
 }

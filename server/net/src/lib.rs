@@ -3,6 +3,7 @@
 pub mod cork;
 pub mod graceful_shutdown;
 pub mod http_client;
+pub mod proxy;
 pub mod readiness;
 pub mod tcp;
 
