@@ -57,6 +57,13 @@ impl Contents {
         Ok(())
     }
 
+    /// Adds revocations. Of two with the same kind and name, the later one stays.
+    pub fn add_revocations(&mut self, more: Vec<Revocation>) {
+        self.revocations.extend(more);
+        self.revocations.sort_by(|a, b| (a.kind.as_str(), &a.name, b.at_us).cmp(&(b.kind.as_str(), &b.name, a.at_us)));
+        self.revocations.dedup_by(|a, b| a.kind == b.kind && a.name == b.name);
+    }
+
     /// Sorts versions and leases into the order of a store.
     pub(crate) fn sort(&mut self) {
         self.versions.sort_by_key(|(at, _)| *at);

@@ -13,7 +13,7 @@ use crate::Error;
 pub(crate) const MAGIC: &[u8; 16] = b"TRIREME BACKUP 1";
 
 /// The longest body that is read: above all written ones, and small enough for memory.
-const BODY_BYTES_MAX: u32 = 64 << 20;
+pub(crate) const BODY_BYTES_MAX: u32 = 64 << 20;
 
 /// Size of kind, length and checksum.
 const HEAD_BYTES: usize = 9;
@@ -45,13 +45,17 @@ fn checksum(offset: u64, kind: u8, body: &[u8]) -> u32 {
 
 /// Encodes the frame at an offset of the file.
 pub(crate) fn write(offset: u64, kind: FrameKind, message: &impl Message) -> Vec<u8> {
-    let body = message.encode_to_vec();
+    write_body(offset, kind, &message.encode_to_vec())
+}
+
+/// Encodes the frame with this body at an offset of the file.
+pub(crate) fn write_body(offset: u64, kind: FrameKind, body: &[u8]) -> Vec<u8> {
     let length = u32::try_from(body.len()).expect("frames are cut far below 4 GiB");
     let mut frame = Vec::with_capacity(HEAD_BYTES + body.len());
     frame.push(kind as u8);
     frame.extend_from_slice(&length.to_le_bytes());
-    frame.extend_from_slice(&checksum(offset, kind as u8, &body).to_le_bytes());
-    frame.extend_from_slice(&body);
+    frame.extend_from_slice(&checksum(offset, kind as u8, body).to_le_bytes());
+    frame.extend_from_slice(body);
     frame
 }
 
@@ -74,9 +78,14 @@ pub(crate) fn read(file: &mut impl Read, offset: u64) -> Result<(FrameKind, Vec<
     Ok((kind, frame))
 }
 
+/// The body of a frame that was read.
+pub(crate) fn body(frame: &[u8]) -> &[u8] {
+    &frame[HEAD_BYTES..]
+}
+
 /// Decodes the message of a frame that was read at an offset.
 pub(crate) fn message<M: Message + Default>(offset: u64, frame: &[u8]) -> Result<M, Error> {
-    M::decode(&frame[HEAD_BYTES..]).map_err(|error| Error::damaged(offset, error.to_string()))
+    M::decode(body(frame)).map_err(|error| Error::damaged(offset, error.to_string()))
 }
 
 /// Fills a buffer from the file, which is at `offset`.

@@ -17,12 +17,16 @@ mod frame;
 mod history;
 mod messages;
 mod read;
+mod replay;
+mod segment;
 mod spool;
 mod write;
 
 pub use contents::{Contents, RevisionBump, Version};
 pub use error::Error;
 pub use read::{BackupSummary, Reader, is_backup};
+pub use replay::{Replay, RestorePoint};
+pub use segment::{Segment, SegmentEnd, SegmentWriter};
 pub use spool::Spool;
 pub use write::{Backup, Origin};
 

@@ -5,6 +5,14 @@ use raft_state::{Payload, RevisionKey, VersionRecord};
 
 use crate::{Error, Version};
 
+/// Further fields of the header's frame. Builds that do not know them skip them.
+#[derive(prost::Message)]
+pub(crate) struct HeaderExtension {
+    /// The master's keys and settings, encrypted.
+    #[prost(bytes = "bytes", tag = "100")]
+    pub(crate) files: bytes::Bytes,
+}
+
 /// The message of a version as it is stored.
 pub(crate) fn stored_message(at: RevisionKey, record: VersionRecord) -> pb::Entry {
     let VersionRecord { key, payload, create_revision, version, lease, .. } = record;
@@ -37,7 +45,7 @@ pub(crate) fn version(at: u64, newest: u64, entry: pb::Entry) -> Result<Version,
             splice_at,
         },
     };
-    if entry.key.is_empty() || entry.mod_revision > newest || entry.create_revision > entry.mod_revision {
+    if entry.mod_revision > newest || entry.create_revision > entry.mod_revision {
         return Err(damaged("an entry that cannot be"));
     }
     let at = RevisionKey { revision: entry.mod_revision, sub: entry.sub };

@@ -3,12 +3,13 @@
 use std::io::Read;
 
 use api_proto::backup as pb;
+use bytes::Bytes;
 use raft_state::object_history::{Change, Replaced};
 use raft_state::{Lease, Revocation, RevocationKind, Scalars};
 use sha2::{Digest, Sha256};
 
 use crate::frame::{self, FrameKind, MAGIC};
-use crate::messages::version;
+use crate::messages::{HeaderExtension, version};
 use crate::{Contents, Error, Version, history};
 
 /// Whether a file begins like a backup in Trireme's format, of any version.
@@ -41,6 +42,7 @@ pub struct Reader<R> {
     offset: u64,
     digest: Sha256,
     header: pb::Header,
+    files: Bytes,
 }
 
 impl<R: Read> Reader<R> {
@@ -59,19 +61,26 @@ impl<R: Read> Reader<R> {
         }
         let mut digest = Sha256::new();
         digest.update(magic);
-        let mut reader = Self { file, offset: magic.len() as u64, digest, header: pb::Header::default() };
+        let mut reader =
+            Self { file, offset: magic.len() as u64, digest, header: pb::Header::default(), files: Bytes::new() };
         let (at, kind, body) = reader.frame()?;
         if kind != FrameKind::Header {
             return Err(Error::damaged(at, "it does not begin with a header"));
         }
         reader.digest.update(&body);
         reader.header = frame::message(at, &body)?;
+        reader.files = frame::message::<HeaderExtension>(at, &body)?.files;
         Ok(reader)
     }
 
     /// The header.
     pub fn header(&self) -> &pb::Header {
         &self.header
+    }
+
+    /// The master's encrypted files; empty when the backup has none.
+    pub fn files(&self) -> &Bytes {
+        &self.files
     }
 
     /// Reads the contents into memory, and verifies them.
@@ -165,7 +174,7 @@ impl<R: Read> Reader<R> {
     }
 }
 
-fn revocation(message: &pb::Revocation) -> Option<Revocation> {
+pub(crate) fn revocation(message: &pb::Revocation) -> Option<Revocation> {
     let revocation = Revocation::new(RevocationKind::parse(&message.kind)?, &message.name, message.at_us);
     Some(Revocation { kept_key: message.kept_key[..].try_into().ok()?, ..revocation })
 }

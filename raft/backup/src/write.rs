@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use api_proto::backup as pb;
 use bytes::Bytes;
+use prost::Message;
 use raft_state::object_history::HistoryTable;
 use raft_state::{Entry, KeyRange, Keyring, Payload, RangeEnd, Revision, Revocation, Snapshot};
 use sha2::{Digest, Sha256};
 
 use crate::frame::{self, FrameKind, MAGIC};
 use crate::history::{self, HistoryFrame};
-use crate::messages::payload_message;
+use crate::messages::{HeaderExtension, payload_message};
 
 /// Approximate size of a frame of entries: large enough to make its header negligible. One entry may be larger.
 pub(crate) const FRAME_BYTES: usize = 256 << 10;
@@ -35,6 +36,7 @@ pub struct Backup {
     snapshot: Snapshot,
     keyring: Arc<dyn Keyring>,
     history: Option<Arc<dyn HistoryTable>>,
+    files: Bytes,
     stage: Stage,
     offset: u64,
     digest: Sha256,
@@ -58,7 +60,17 @@ impl Backup {
     /// A backup of a snapshot. Encrypted values are encrypted anew, with the newest of the cluster's keys.
     pub fn new(snapshot: Snapshot, keyring: Arc<dyn Keyring>, origin: Origin) -> Self {
         let stage = Stage::Header(origin);
-        Self { snapshot, keyring, history: None, stage, offset: 0, digest: Sha256::new(), entries: 0, leases: 0 }
+        Self {
+            snapshot,
+            keyring,
+            history: None,
+            files: Bytes::new(),
+            stage,
+            offset: 0,
+            digest: Sha256::new(),
+            entries: 0,
+            leases: 0,
+        }
     }
 
     /// The same with the history of objects, if there is a table. When that cannot be read the file has no end, and so is
@@ -68,20 +80,10 @@ impl Backup {
         Self { history, ..self }
     }
 
-    fn header(&self, origin: Origin) -> pb::Header {
-        let scalars = self.snapshot.scalars();
-        pb::Header {
-            cluster: origin.cluster,
-            member: origin.member,
-            taken_s: origin.taken_s,
-            revision: scalars.revision,
-            compacted: scalars.compacted,
-            epoch: scalars.epoch,
-            grants: scalars.grants,
-            lease_office: scalars.lease_epoch,
-            keys: origin.keys,
-            revocations: self.snapshot.cluster_metadata().revocations().map(revocation_message).collect(),
-        }
+    /// The same with the master's files, which the caller has encrypted.
+    #[must_use]
+    pub fn with_files(self, files: Bytes) -> Self {
+        Self { files, ..self }
     }
 
     fn some_leases(&mut self, above: i64) -> Option<pb::Leases> {
@@ -109,8 +111,24 @@ impl Backup {
         (frame, None)
     }
 
-    fn frame(&self, kind: FrameKind, message: &impl prost::Message) -> Vec<u8> {
+    fn frame(&self, kind: FrameKind, message: &impl Message) -> Vec<u8> {
         frame::write(self.offset, kind, message)
+    }
+}
+
+pub(crate) fn header(snapshot: &Snapshot, origin: Origin) -> pb::Header {
+    let scalars = snapshot.scalars();
+    pb::Header {
+        cluster: origin.cluster,
+        member: origin.member,
+        taken_s: origin.taken_s,
+        revision: scalars.revision,
+        compacted: scalars.compacted,
+        epoch: scalars.epoch,
+        grants: scalars.grants,
+        lease_office: scalars.lease_epoch,
+        keys: origin.keys,
+        revocations: snapshot.cluster_metadata().revocations().map(revocation_message).collect(),
     }
 }
 
@@ -121,7 +139,7 @@ fn revocation_message(revocation: Revocation) -> pb::Revocation {
 }
 
 /// The message of an entry.
-fn entry_message(entry: &Arc<Entry>, keyring: &dyn Keyring) -> pb::Entry {
+pub(crate) fn entry_message(entry: &Arc<Entry>, keyring: &dyn Keyring) -> pb::Entry {
     use pb::entry::Payload as Wire;
     let payload = match entry.spliced() {
         None => Wire::Opaque(entry.bytes()),
@@ -164,8 +182,9 @@ impl Iterator for Backup {
         let chunk = match std::mem::replace(&mut self.stage, Stage::Done) {
             Stage::Header(origin) => {
                 self.stage = Stage::Leases(i64::MIN);
-                let header = self.header(origin);
-                [&MAGIC[..], &frame::write(MAGIC.len() as u64, FrameKind::Header, &header)].concat()
+                let mut body = header(&self.snapshot, origin).encode_to_vec();
+                body.extend(HeaderExtension { files: self.files.clone() }.encode_to_vec());
+                [&MAGIC[..], &frame::write_body(MAGIC.len() as u64, FrameKind::Header, &body)].concat()
             }
             Stage::Leases(above) => match self.some_leases(above) {
                 Some(leases) => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use raft_backup::{Backup, Contents, Error, Origin, Reader};
+use raft_backup::{Backup, Contents, Error, Origin, Reader, Replay, RestorePoint, Segment, SegmentEnd, SegmentWriter};
 use raft_state::store::Store;
 use raft_state::txn::{Op, Put};
 use raft_state::{Action, Command, Expect, Keyring, ObjectCommand, Payload, Snapshot, State, Txn};
@@ -129,4 +129,100 @@ async fn frames_in_another_order_are_refused() {
     frames.swap(2, 3);
     frames.remove(2);
     assert!(read(&[&file[..16], &frames.concat()].concat()).is_err());
+}
+
+/// A store with puts, a transaction, a lease, a Secret and deletions, and its state before and after each of them.
+async fn changed() -> (Arc<dyn Store>, Vec<Snapshot>) {
+    let store: Arc<dyn Store> = Solo::new();
+    let put = |keys: &[&'static str], lease| {
+        let op = |key: &&'static str| {
+            Op::Put(Put { key: (*key).into(), value: Some("v".into()), lease: Some(lease), want_previous: false })
+        };
+        Command::EtcdTxn(Txn { then: keys.iter().map(op).collect(), ..Txn::default() })
+    };
+    let secret = |action| {
+        let key = Bytes::from("/registry/core/secrets/default/s");
+        Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action })
+    };
+    let sealed = TestKeyring.seal(b"", format!(r#"{{"metadata":{{"name":"{SECRET}"}}}}"#).as_bytes(), 13);
+    let mut states = vec![store.snapshot()];
+    for commands in [
+        // The empty key holds the users of etcd's API.
+        vec![put(&["a", ""], 0)],
+        vec![secret(Action::Put(sealed))],
+        vec![Command::LeaseGrant { id: 7, ttl_s: 60 }, put(&["a", "b"], 7)],
+        vec![secret(Action::Delete)],
+        vec![put(&["c"], 0)],
+    ] {
+        store.propose(commands, Instant::now()).await.unwrap();
+        states.push(store.snapshot());
+    }
+    (store, states)
+}
+
+fn time_us(revision: u64) -> i64 {
+    revision.cast_signed() * 10
+}
+
+async fn segment(store: &dyn Store, from: &Snapshot, to: &Snapshot) -> Bytes {
+    let revision = to.revision();
+    let mut writer = SegmentWriter::new(from.revision());
+    let events = store.watch(b"", from.revision()).unwrap().next(100).await.unwrap().events;
+    for event in events.iter().filter(|event| event.revision <= revision) {
+        writer.push(event, time_us(event.revision), &TestKeyring);
+    }
+    writer.finish(SegmentEnd {
+        revision,
+        time_us: time_us(revision),
+        snapshot: to.clone(),
+        has_leases: true,
+        files: "files".into(),
+        previous: "previous".to_owned(),
+    })
+}
+
+fn replay(base: &Snapshot, segments: &[Bytes], point: RestorePoint) -> Result<Contents, Error> {
+    let mut replay = Replay::new(read(&file(base))?, 0, Bytes::new(), point);
+    for segment in segments {
+        if !replay.is_at_point() {
+            replay.apply(Segment::read(&mut &segment[..])?)?;
+        }
+    }
+    Ok(replay.finish().0)
+}
+
+#[tokio::test]
+async fn overlapping_segments_replay_to_every_revision_and_time() {
+    let (store, states) = changed().await;
+    let segments = [segment(&*store, &states[0], &states[4]).await, segment(&*store, &states[2], &states[5]).await];
+    for (index, base) in states.iter().enumerate() {
+        for wanted in &states[index..] {
+            let expected = read(&file(wanted)).unwrap();
+            for point in [RestorePoint::Revision(wanted.revision()), RestorePoint::Time(time_us(wanted.revision()) + 9)]
+            {
+                let found = replay(base, &segments, point).unwrap();
+                assert_eq!(found.versions, expected.versions, "from {index} to {point:?}");
+                assert_eq!((found.scalars.revision, &found.leases), (wanted.revision(), &expected.leases), "{point:?}");
+            }
+        }
+    }
+    assert!(replay(&states[1], &segments[1..], RestorePoint::Latest).is_err(), "a gap");
+}
+
+#[tokio::test]
+async fn a_recorded_segment_replays_and_any_damage_is_refused() {
+    let (store, states) = changed().await;
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/version-1.changes");
+    if std::env::var_os("TRIREME_RECORD").is_some() {
+        std::fs::write(path, segment(&*store, &states[0], &states[5]).await).unwrap();
+    }
+    let recorded = std::fs::read(path).unwrap();
+    assert!(!recorded.windows(SECRET.len()).any(|part| part == SECRET.as_bytes()));
+    let found = replay(&states[0], &[recorded.clone().into()], RestorePoint::Latest).unwrap();
+    assert_eq!(found.versions, read(&file(&states[5])).unwrap().versions);
+    for at in 0..recorded.len() {
+        let mut altered = recorded.clone();
+        altered[at] ^= 1;
+        assert!(Segment::read(&mut &altered[..]).is_err() && Segment::read(&mut &recorded[..at]).is_err(), "byte {at}");
+    }
 }
