@@ -67,6 +67,7 @@ tests:
       - {series: 'workqueue_depth{instance="m1", name="deployment-controller", state="failing"}', values: '0x40'}
       - {series: 'scheduler_pending_pods{instance="m1", queue="unschedulable"}', values: '0x40'}
       - {series: 'trireme_backup_failing{instance="m1"}', values: '0x40'}
+      - {series: 'trireme_backup_lag_seconds{instance="m1"}', values: '4x40'}
       - {series: 'trireme_backup_interval_seconds{instance="m1"}', values: '3600x40'}
       - {series: 'trireme_backup_last_success_timestamp_seconds{instance="m1"}', values: '0x40'}
       - {series: 'trireme_certificate_expiration_timestamp_seconds{instance="m1", certificate="peer"}', values: '31536000x40'}
@@ -95,6 +96,7 @@ tests:
       - {eval_time: 35m, alertname: TriremeControllerFailing, exp_alerts: []}
       - {eval_time: 35m, alertname: TriremePodsPending, exp_alerts: []}
       - {eval_time: 35m, alertname: TriremeBackupFailing, exp_alerts: []}
+      - {eval_time: 35m, alertname: TriremeBackupLagging, exp_alerts: []}
       - {eval_time: 35m, alertname: TriremeBackupOld, exp_alerts: []}
       - {eval_time: 35m, alertname: TriremeCertificateExpires, exp_alerts: []}
       - {eval_time: 35m, alertname: TriremeDescriptorsRunOut, exp_alerts: []}
@@ -133,6 +135,7 @@ tests:
       - {series: 'workqueue_depth{instance="m1", name="deployment-controller", state="failing"}', values: '3x40'}
       - {series: 'scheduler_pending_pods{instance="m1", queue="unschedulable"}', values: '7x40'}
       - {series: 'trireme_backup_failing{instance="m1"}', values: '1x40'}
+      - {series: 'trireme_backup_lag_seconds{instance="m1"}', values: '90x40'}
       - {series: 'trireme_panics_total{instance="m1", part="request"}', values: '0x32 1x8'}
       - {series: 'process_open_fds{job="trireme-masters", instance="m1"}', values: '900x40'}
       - {series: 'process_max_fds{job="trireme-masters", instance="m1"}', values: '1000x40'}
@@ -223,6 +226,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations: {summary: 'Backups cannot be made', runbook: 'docs/operate/alerts.md#triremebackupfailing'}
+      - eval_time: 35m
+        alertname: TriremeBackupLagging
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: 'The continuous backup is 1m 30s behind', runbook: 'docs/operate/alerts.md#triremebackuplagging'}
       - eval_time: 35m
         alertname: TriremePanics
         exp_alerts:

@@ -154,6 +154,13 @@ groups:
         annotations:
           summary: Backups cannot be made
           runbook: docs/operate/alerts.md#triremebackupfailing
+      - alert: TriremeBackupLagging
+        expr: max(trireme_backup_lag_seconds) > 30
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The continuous backup is {{ $value | humanizeDuration }} behind
+          runbook: docs/operate/alerts.md#triremebackuplagging
       - alert: TriremeBackupOld
         expr: time() - max(trireme_backup_last_success_timestamp_seconds) > 2 * max(trireme_backup_interval_seconds) and max(trireme_backup_interval_seconds) > 0
         for: 10m

@@ -3,6 +3,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -13,12 +14,16 @@ use crate::transfer::{CHUNKS_AHEAD, DownloadChunks, StoredObject, UploadChunks};
 
 /// The ending of files that are being written.
 const PARTIAL: &str = "partial";
+/// A partial file that has not grown for this long has no writer, however slow the disk is.
+const ABANDONED_AFTER: Duration = Duration::from_hours(1);
 /// Bytes read at a time.
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// A folder of backups.
 pub struct Folder {
     path: PathBuf,
+    /// The location that the user named: the path, or a directory above it.
+    root: PathBuf,
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
@@ -27,11 +32,36 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + '
 
 impl Folder {
     pub(super) fn new(path: PathBuf) -> Self {
-        Self { path }
+        Self { root: path.clone(), path }
+    }
+
+    pub(super) fn below(&self, directory: &str) -> Self {
+        Self { path: self.path.join(directory), root: self.root.clone() }
+    }
+
+    pub(super) async fn free_bytes(&self) -> Option<u64> {
+        let path = self.path.clone();
+        let disk = blocking(move || Ok(rustix::fs::statvfs(path)?)).await.ok()?;
+        // Some network file systems report no size.
+        (disk.f_blocks > 0).then(|| disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
+    pub(super) async fn remove_abandoned(&self) -> Result<()> {
+        let directory = self.path.clone();
+        blocking(move || {
+            for path in fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()) {
+                let age = || fs::metadata(&path).ok()?.modified().ok()?.elapsed().ok();
+                if path.extension().is_some_and(|it| it == PARTIAL) && age() > Some(ABANDONED_AFTER) {
+                    fs::remove_file(&path).with_context(|| format!("removing {}", path.display()))?;
+                }
+            }
+            Ok(())
+        })
+        .await
     }
 
     /// The files in it. A folder that does not exist yet has none.
-    pub(super) async fn list(&self) -> Result<Vec<StoredObject>> {
+    pub(super) async fn list(&self, prefix: String, after: String) -> Result<Vec<StoredObject>> {
         let path = self.path.clone();
         blocking(move || {
             let entries = match fs::read_dir(&path) {
@@ -42,8 +72,12 @@ impl Folder {
             for entry in entries {
                 let entry = entry.with_context(|| format!("reading {}", path.display()))?;
                 // Another master may prune at the same time.
-                if let (Some(name), Ok(meta)) = (entry.file_name().to_str(), entry.metadata()) {
-                    found.push(StoredObject { name: name.to_owned(), bytes: meta.len() });
+                if let Ok(name) = entry.file_name().into_string()
+                    && name.starts_with(&prefix)
+                    && name > after
+                    && let Ok(meta) = entry.metadata()
+                {
+                    found.push(StoredObject { name, bytes: meta.len() });
                 }
             }
             Ok(found)
@@ -53,8 +87,9 @@ impl Folder {
 
     pub(super) async fn put(&self, name: &str, chunks: UploadChunks) -> Result<()> {
         let (folder, name) = (self.path.clone(), name.to_owned());
+        let root = self.root.clone();
         blocking(move || {
-            fs::create_dir_all(&folder).with_context(|| format!("making {}", folder.display()))?;
+            create_directory(&root, &folder).with_context(|| format!("making {}", folder.display()))?;
             let partial = folder.join(format!("{name}.{PARTIAL}"));
             let written = write(&partial, chunks).and_then(|()| {
                 fs::rename(&partial, folder.join(&name))?;
@@ -85,6 +120,18 @@ impl Folder {
         })
         .await
     }
+}
+
+/// Directories below the root get its mode, because masters that share it may run as different users.
+fn create_directory(root: &Path, path: &Path) -> io::Result<()> {
+    let missing: Vec<&Path> = path.ancestors().take_while(|it| *it != root && !it.exists()).collect();
+    fs::create_dir_all(path)?;
+    for created in missing {
+        // Some network file systems have no modes.
+        let _ = fs::set_permissions(created, fs::metadata(root)?.permissions());
+        File::open(created.join(".."))?.sync_all()?;
+    }
+    Ok(())
 }
 
 /// Writes and syncs a file, and drops it from the page cache, so that the check reads the disk.

@@ -1,4 +1,4 @@
-//! Scheduled backups, to a folder or an S3-compatible store. Each is read back and checked once it is written.
+//! Scheduled and continuous backups, to a directory or an S3-compatible store. Each full backup is read back and checked once it is written.
 //!
 //! The leader makes them: there is one leader at a time, and it has the latest state. The next leader goes on from the backups at
 //! the target, so a schedule survives failovers and restarts without state in the cluster.
@@ -9,10 +9,16 @@
 //! - backups of another cluster at the same target are left alone;
 //! - a target that fails does no harm: it is tried again, and metrics, `trireme top` and the log say so.
 
+mod archive;
+pub mod catalog;
 mod check;
+mod continuous;
 mod folder;
+mod full;
 pub mod location;
 mod name;
+pub mod recovery;
+pub mod restore;
 mod retention;
 mod s3;
 mod scheduler;
@@ -47,13 +53,16 @@ pub struct Args {
     /// From one backup to the next: 30s, 15m, 6h, 1d.
     #[arg(long, value_name = "TIME", env = "TRIREME_BACKUP_EVERY", default_value = "6h", value_parser = api_duration::flag::period)]
     backup_every: Duration,
-    /// So many are kept.
+    /// Number of scheduled backups to keep.
     #[arg(long, value_name = "N", env = "TRIREME_BACKUP_KEEP", default_value_t = 28,
           value_parser = clap::value_parser!(u32).range(1..))]
     backup_keep: u32,
-    /// None is kept for longer than this, but for the newest.
+    /// Delete backups that are older than this, except the newest.
     #[arg(long, value_name = "TIME", env = "TRIREME_BACKUP_KEEP_FOR", value_parser = api_duration::flag::period)]
     backup_keep_for: Option<Duration>,
+    /// Space for the continuous backup, which saves every change within seconds: 512Mi, 8Gi. 0 turns it off.
+    #[arg(long, value_name = "SIZE", env = "TRIREME_BACKUP_CONTINUOUS_SIZE", default_value = "2Gi", value_parser = size_bytes)]
+    backup_continuous_size: u64,
     /// Put the keys of Secrets into the backups, wrapped by the passphrase in the first line of this file. Without it, keep
     /// secrets.key elsewhere: a restore needs it.
     #[arg(long, value_name = "FILE", env = "TRIREME_BACKUP_PASSPHRASE_FILE")]
@@ -63,6 +72,12 @@ pub struct Args {
     backup_history: bool,
     #[command(flatten)]
     s3: S3Args,
+}
+
+fn size_bytes(text: &str) -> Result<u64, &'static str> {
+    let in_unit = |(unit, factor): (&str, u64)| text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(factor);
+    let bytes = [("Mi", 1 << 20), ("Gi", 1 << 30), ("Ti", 1 << 40)].into_iter().find_map(in_unit);
+    if text == "0" { Ok(0) } else { bytes.ok_or("expected a size such as 512Mi or 8Gi, or 0") }
 }
 
 impl Args {
@@ -79,6 +94,7 @@ impl Args {
             retention: Retention { count: self.backup_keep as usize, age: self.backup_keep_for },
             passphrase: passphrase.unwrap_or_default(),
             has_history: self.backup_history,
+            continuous_bytes: self.backup_continuous_size,
         };
         Ok(Some((plan, location.to_string())))
     }

@@ -17,6 +17,23 @@ pub struct StoredBackup {
     pub bytes: u64,
 }
 
+impl StoredBackup {
+    /// When it was taken, in microseconds since 1970.
+    pub fn taken_us(&self) -> i64 {
+        i64::try_from(self.taken_s).unwrap_or_default().saturating_mul(1_000_000)
+    }
+
+    /// The cluster or timeline in its name.
+    pub(crate) fn cluster(&self) -> String {
+        BackupName::parse(&self.name).map(|name| name.cluster).unwrap_or_default()
+    }
+}
+
+/// The present time as names have it: seconds since 1970.
+pub(crate) fn now_s() -> u64 {
+    u64::try_from(trireme_process::clock::now_us() / 1_000_000).unwrap_or_default()
+}
+
 /// The parts of a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct BackupName {
@@ -63,7 +80,7 @@ impl std::fmt::Display for BackupName {
 }
 
 /// Replaces characters that some file systems or stores refuse.
-fn plain(cluster: &str) -> String {
+pub(crate) fn plain(cluster: &str) -> String {
     let keep = |c: char| if c.is_ascii_alphanumeric() || "._-".contains(c) { c } else { '_' };
     cluster.chars().map(keep).collect()
 }

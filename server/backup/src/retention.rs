@@ -18,6 +18,9 @@ impl Retention {
     pub fn expired<'a>(&self, all: &'a [StoredBackup], now_s: u64) -> Vec<&'a StoredBackup> {
         let mut newest_first: Vec<&StoredBackup> = all.iter().collect();
         newest_first.sort_by_key(|kept| std::cmp::Reverse((kept.taken_s, kept.revision)));
+        // A higher revision than the newest's: the cluster has lost its data, and these backups are all that is left of it.
+        let revision = newest_first.first().map_or(0, |newest| newest.revision);
+        newest_first.retain(|kept| kept.revision <= revision);
         let is_old =
             |kept: &StoredBackup| self.age.is_some_and(|age| kept.taken_s.saturating_add(age.as_secs()) < now_s);
         let too_many = |at: usize| at >= self.count.max(1);
@@ -29,6 +32,17 @@ impl Retention {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cluster_that_restarted_empty_keeps_its_earlier_backups() {
+        let all = [(1, 900), (2, 5), (3, 6)].map(|(taken_s, revision)| StoredBackup {
+            name: String::new(),
+            taken_s,
+            revision,
+            bytes: 1,
+        });
+        assert_eq!(Retention { count: 1, age: None }.expired(&all, 100), [&all[1]]);
+    }
 
     #[test]
     fn backups_beyond_count_or_age_expire_except_the_newest() {

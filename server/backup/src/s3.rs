@@ -27,6 +27,7 @@ use rusty_s3::{Credentials, S3Action, UrlStyle};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use trireme_net::http_client::{self, HttpClient, StallLimits};
+use trireme_net::proxy::ProxyRules;
 use url::Url;
 
 use self::retries::{RequestError, Retries, RetryPolicy, retry};
@@ -113,7 +114,7 @@ impl Bucket {
         };
         let endpoint: Url = endpoint.parse().with_context(|| format!("{endpoint} is no URL"))?;
         let bucket = rusty_s3::Bucket::new(endpoint, style, name.to_owned(), args.s3_region.clone())?;
-        let web = HttpClient::new(args.s3_ca.as_deref())?;
+        let web = HttpClient::new(args.s3_ca.as_deref())?.with_proxies(ProxyRules::from_environment());
         Ok(Self { bucket, prefix: prefix.to_owned(), credentials, web, settings: Settings::default() })
     }
 
@@ -121,23 +122,31 @@ impl Bucket {
         format!("{}{name}", self.prefix)
     }
 
-    pub(super) async fn list(&self) -> Result<Vec<StoredObject>> {
+    pub(super) fn below(&self, directory: &str) -> Self {
+        Self { prefix: format!("{}{directory}/", self.prefix), ..self.clone() }
+    }
+
+    pub(super) async fn list(&self, prefix: &str, after: &str) -> Result<Vec<StoredObject>> {
         let mut found = Vec::new();
         let mut token: Option<String> = None;
         loop {
             let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
-            action.with_prefix(self.prefix.as_str());
+            action.with_prefix(self.key(prefix));
             // Objects in deeper folders are not listed.
             action.with_delimiter("/");
             if let Some(token) = &token {
                 action.with_continuation_token(token.as_str());
+            } else if !after.is_empty() {
+                action.with_start_after(self.key(after));
             }
             let ask = || self.ask(Method::GET, &action);
             let answer = retry(self.settings.question, ask).await.context("listing")?;
             let page = ListObjectsV2::parse_response(&answer).context("reading a list")?;
             found.extend(page.contents.into_iter().filter_map(|object| {
                 let name = object.key.strip_prefix(&self.prefix)?.to_owned();
-                Some(StoredObject { name, bytes: object.size.unwrap_or_default() })
+                // Not every store heeds the delimiter and the start.
+                let is_wanted = !name.contains('/') && name.as_str() > after;
+                is_wanted.then(|| StoredObject { name, bytes: object.size.unwrap_or_default() })
             }));
             token = page.next_continuation_token;
             if token.is_none() {
@@ -146,9 +155,10 @@ impl Bucket {
         }
     }
 
-    pub(super) async fn put(&self, name: &str, mut chunks: UploadChunks) -> Result<()> {
+    pub(super) async fn put(&self, name: &str, chunks: UploadChunks) -> Result<()> {
         let (key, credentials) = (self.key(name), Some(&self.credentials));
-        let first = Part::gather(&mut chunks, self.settings.part_bytes).await?;
+        let mut parts = Parts { chunks, rest: Bytes::new(), length: self.settings.part_bytes };
+        let first = parts.next().await?;
         if first.bytes.len() < self.settings.part_bytes {
             let put = || self.upload(self.bucket.put_object(credentials, &key), &first);
             return retry(self.settings.transfer, put).await.map(drop);
@@ -157,7 +167,7 @@ impl Bucket {
         let ask = || self.ask(Method::POST, &create);
         let answer = retry(self.settings.transfer, ask).await.context("beginning an upload")?;
         let upload = CreateMultipartUpload::parse_response(&answer)?;
-        let sent = self.parts(&key, upload.upload_id(), first, &mut chunks).await;
+        let sent = self.parts(&key, upload.upload_id(), first, &mut parts).await;
         if sent.is_err() {
             let abort = self.bucket.abort_multipart_upload(credentials, &key, upload.upload_id());
             // If that fails, too, the store's lifecycle rule for incomplete uploads removes the parts.
@@ -167,7 +177,7 @@ impl Bucket {
     }
 
     /// Uploads the parts one by one, and completes the upload.
-    async fn parts(&self, key: &str, upload: &str, first: Part, chunks: &mut UploadChunks) -> Result<()> {
+    async fn parts(&self, key: &str, upload: &str, first: Part, parts: &mut Parts) -> Result<()> {
         let mut tags: Vec<String> = Vec::new();
         let mut next = first;
         while !next.bytes.is_empty() {
@@ -178,7 +188,7 @@ impl Bucket {
             let answer = retry(self.settings.transfer, put).await.with_context(|| format!("part {number}"))?;
             let tag = answer.get(header::ETAG).and_then(|tag| tag.to_str().ok());
             tags.push(tag.context("the store gave a part no tag")?.to_owned());
-            next = Part::gather(chunks, self.settings.part_bytes).await?;
+            next = parts.next().await?;
         }
         self.complete(key, upload, &tags).await.context("joining the parts")
     }
@@ -314,21 +324,30 @@ struct Part {
     md5: String,
 }
 
-impl Part {
-    /// Gathers chunks until they fill a part, or end.
-    async fn gather(chunks: &mut UploadChunks, length: usize) -> Result<Self> {
+/// Cuts chunks into parts. Cloudflare R2 refuses an upload unless all parts but the last have one length.
+struct Parts {
+    chunks: UploadChunks,
+    /// What the last part has left of its last chunk.
+    rest: Bytes,
+    length: usize,
+}
+
+impl Parts {
+    /// The next part; an empty one after the end.
+    async fn next(&mut self) -> Result<Part> {
         let mut part = BytesMut::new();
-        while part.len() < length {
-            match chunks.recv().await {
-                Some(chunk) => part.extend_from_slice(&chunk),
-                None => break,
+        while part.len() < self.length {
+            if self.rest.is_empty() {
+                let Some(chunk) = self.chunks.recv().await else { break };
+                self.rest = chunk;
             }
+            part.extend_from_slice(&self.rest.split_to(self.rest.len().min(self.length - part.len())));
         }
         let bytes = part.freeze();
         let hashed = bytes.clone();
         // Some 30 ms for a whole part: too long for a thread that serves requests.
         let digest = tokio::task::spawn_blocking(move || Md5::digest(&hashed)).await?;
-        Ok(Self { bytes, md5: STANDARD.encode(digest) })
+        Ok(Part { bytes, md5: STANDARD.encode(digest) })
     }
 }
 

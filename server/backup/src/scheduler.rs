@@ -7,15 +7,15 @@ use anyhow::{Context, Result};
 use futures::future::BoxFuture;
 use raft_node::Node;
 use raft_state::store::{ReadLevel, Store, StoreStatus};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
-use crate::check;
-use crate::name::{BackupName, StoredBackup};
+use crate::continuous::ContinuousBackup;
+use crate::full;
+use crate::name::{BackupName, StoredBackup, now_s};
 use crate::retention::Retention;
 use crate::source::BackupSource;
 use crate::status::BackupStatus;
 use crate::target::BackupTarget;
-use crate::transfer::{CHUNKS_AHEAD, UploadChunks};
 
 /// How long the latest state may take to be read.
 const READ_LIMIT: Duration = Duration::from_secs(30);
@@ -39,6 +39,8 @@ pub struct BackupPlan {
     pub passphrase: Vec<u8>,
     /// Whether backups hold the history of objects.
     pub has_history: bool,
+    /// The space for the continuous backup; 0 turns it off.
+    pub continuous_bytes: u64,
 }
 
 /// Makes backups while its member leads.
@@ -66,12 +68,34 @@ impl BackupScheduler {
     /// Runs until it is dropped, or the store ends.
     pub fn run(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let mut status = self.node.status();
-            while status.wait_for(|now| now.leads).await.is_ok() {
-                self.run_while_leading(&mut status).await;
-                self.status.clear_failure();
-            }
+            tokio::join!(self.run_schedule(), self.run_continuous());
         })
+    }
+
+    async fn run_schedule(&self) {
+        let mut status = self.node.status();
+        while status.wait_for(|now| now.leads).await.is_ok() {
+            self.run_while_leading(&mut status).await;
+            self.status.clear_failure();
+        }
+    }
+
+    /// It reaches as far back as the scheduled backups do.
+    async fn run_continuous(&self) {
+        let BackupPlan { target, every, retention, passphrase, continuous_bytes, .. } = &self.plan;
+        let scheduled = every.saturating_mul(u32::try_from(retention.count).unwrap_or(u32::MAX));
+        let backup = ContinuousBackup {
+            store: &*self.node,
+            source: &self.source,
+            target,
+            status: &self.status,
+            passphrase,
+            bytes_max: *continuous_bytes,
+            keep_for: retention.age.map_or(scheduled, |age| age.min(scheduled)),
+        };
+        if backup.bytes_max > 0 {
+            backup.run().await;
+        }
     }
 
     /// A backup that has begun is finished after a loss of leadership, too: two backups do no harm.
@@ -117,27 +141,15 @@ impl BackupScheduler {
         let read = self.node.read(ReadLevel::Linearizable, begun + READ_LIMIT).await;
         let snapshot = read.context("reading the latest state")?;
         let (taken_s, revision) = (now_s(), snapshot.revision());
-        let name = BackupName::new(&self.source.cluster, taken_s, revision).to_string();
+        let name = BackupName::new(&self.source.cluster, taken_s, revision);
         let (source, passphrase) = (self.source.clone(), self.plan.passphrase.clone());
         let history = self.node.history_table().filter(|_| self.plan.has_history);
-        let (chunks, made) = produce(move || Ok(source.backup(snapshot, taken_s, &passphrase)?.with_history(history)));
-        self.plan.target.put(&name, chunks).await?;
-        let checking = async {
-            made.await.context("making it was cut short")??;
-            check::check(self.plan.target.get(&name).await?, revision).await
-        };
-        let checked = match checking.await {
-            Ok(checked) => checked,
-            Err(error) => {
-                // A bad backup must not count. If it cannot be removed either, a restore finds out as this check did.
-                let _ = self.plan.target.remove(&name).await;
-                return Err(error.context(format!("{name} was written, and is no good")));
-            }
-        };
+        let begin = move || Ok(source.backup(snapshot, taken_s, &passphrase)?.with_history(history));
+        let checked = full::write(&self.plan.target, &name, begin).await?;
         let all = self.prune().await?;
         self.status.set_stored(&all);
         self.status.count_success(begun.elapsed());
-        tracing::info!(name, bytes = checked.bytes, keys = checked.entries, kept = all.len(), "a backup is made");
+        tracing::info!(%name, bytes = checked.bytes, keys = checked.entries, kept = all.len(), "a backup is made");
         Ok(())
     }
 
@@ -154,10 +166,6 @@ impl BackupScheduler {
     }
 }
 
-fn now_s() -> u64 {
-    u64::try_from(trireme_process::clock::now_us() / 1_000_000).unwrap_or_default()
-}
-
 /// The time until a backup is due. A last one from the future, by this clock, counts as one of now.
 fn time_until_due(last_s: u64, every: Duration, now_s: u64) -> Duration {
     let since = Duration::from_secs(now_s.saturating_sub(last_s));
@@ -167,23 +175,6 @@ fn time_until_due(last_s: u64, every: Duration, now_s: u64) -> Duration {
 fn pause_after(failures: u32, every: Duration) -> Duration {
     let doubled = RETRY.saturating_mul(1 << (failures - 1).min(16));
     doubled.min(RETRY_MAX).min(every)
-}
-
-/// Makes the bytes of a backup on a blocking thread, as fast as the target takes them.
-fn produce<I: Iterator<Item = bytes::Bytes>>(
-    begin: impl FnOnce() -> Result<I> + Send + 'static,
-) -> (UploadChunks, tokio::task::JoinHandle<Result<()>>) {
-    let (send, receive) = mpsc::channel(CHUNKS_AHEAD);
-    let made = tokio::task::spawn_blocking(move || {
-        for chunk in begin()? {
-            if send.blocking_send(chunk).is_err() {
-                // The upload has failed, and reports why.
-                break;
-            }
-        }
-        Ok(())
-    });
-    (receive, made)
 }
 
 #[cfg(test)]

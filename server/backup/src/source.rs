@@ -1,11 +1,14 @@
 //! The source of backups: a snapshot, what it says of its cluster, and the keys of Secrets.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context;
 use raft_backup::{Backup, Origin};
 use raft_state::Snapshot;
 use trireme_pki::keyring::Keyring;
+
+use crate::recovery::{ClusterFiles, SECRETS_KEY};
 
 /// What a master puts into its backups beside the snapshot.
 #[derive(Clone)]
@@ -16,6 +19,8 @@ pub struct BackupSource {
     pub member: String,
     /// Seals Secrets.
     pub keyring: Arc<Keyring>,
+    /// The master's `--tls-dir`.
+    pub tls_dir: PathBuf,
 }
 
 impl BackupSource {
@@ -27,7 +32,15 @@ impl BackupSource {
     pub fn backup(self, snapshot: Snapshot, taken_s: u64, passphrase: &[u8]) -> anyhow::Result<Backup> {
         let keys = (!passphrase.is_empty()).then(|| self.keyring.wrap(passphrase)).transpose();
         let keys = keys.context("wrapping the keys")?;
+        let files = self.files().encrypt(&self.keyring);
         let origin = Origin { cluster: self.cluster, member: self.member, taken_s, keys };
-        Ok(Backup::new(snapshot, self.keyring, origin))
+        Ok(Backup::new(snapshot, self.keyring, origin).with_files(files))
+    }
+
+    /// The master's keys and settings, with the keyring that it runs with. Blocks.
+    pub(crate) fn files(&self) -> ClusterFiles {
+        let mut files = ClusterFiles::read(&self.tls_dir);
+        files.tls.insert(SECRETS_KEY.to_owned(), self.keyring.text());
+        files
     }
 }

@@ -1,4 +1,4 @@
-//! The status of scheduled backups, for metrics and reports.
+//! The status of backups, for metrics and reports.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +10,12 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use serde::{Deserialize, Serialize};
+use trireme_process::clock::now_us;
 
 use crate::name::StoredBackup;
+
+/// Reports call the continuous backup failing from this lag on: it is above that of a failover with a few retries.
+const FAILING_LAG_S: u64 = 60;
 
 /// What the scheduler reports.
 #[derive(Debug, Default)]
@@ -25,6 +29,18 @@ struct Progress {
     made: u64,
     failed: u64,
     took: Duration,
+    /// All changes before this time are backed up; `None` unless this master makes the continuous backup.
+    complete_us: Option<i64>,
+    /// Whether a base backup leads to the latest segments. Without one they restore nothing.
+    has_base: bool,
+    /// Why the continuous backup has stopped, while it has.
+    interruption: Option<String>,
+}
+
+impl Progress {
+    fn lag_s(&self) -> u64 {
+        self.complete_us.map_or(0, |complete_us| u64::try_from((now_us() - complete_us) / 1_000_000).unwrap_or(0))
+    }
 }
 
 /// What a master knows of the backups that it makes while it leads.
@@ -83,10 +99,40 @@ impl BackupStatus {
         self.0.lock().report.failing.clear();
     }
 
+    pub(super) fn start_continuous(&self) {
+        self.0.lock().complete_us = Some(now_us());
+    }
+
+    pub(super) fn stop_continuous(&self) {
+        self.0.lock().complete_us = None;
+    }
+
+    pub(super) fn set_has_base(&self, has_base: bool) {
+        self.0.lock().has_base = has_base;
+    }
+
+    pub(super) fn set_interruption(&self, why: String) {
+        self.0.lock().interruption = Some(why);
+    }
+
+    /// Records that the target has the segments of all changes before a time.
+    pub(super) fn set_complete(&self, time_us: i64) {
+        let mut known = self.0.lock();
+        if known.has_base {
+            known.complete_us = Some(time_us);
+            known.interruption = None;
+        }
+    }
+
     /// The report; `None` without `--backup-to`.
     pub fn report(&self) -> Option<BackupReport> {
         let known = self.0.lock();
-        (!known.every.is_zero()).then(|| known.report.clone())
+        let mut report = known.report.clone();
+        if report.failing.is_empty() && known.lag_s() >= FAILING_LAG_S {
+            let why = known.interruption.as_deref().unwrap_or("the location is slow, or does not answer");
+            report.failing = format!("the continuous backup is {} s behind: {why}", known.lag_s());
+        }
+        (!known.every.is_zero()).then_some(report)
     }
 }
 
@@ -108,6 +154,11 @@ impl Collector for BackupMetrics {
             ("trireme_backup_last_size_bytes", "Size of the last good backup", report.last_bytes),
             ("trireme_backup_kept", "Backups at the target", report.kept as u64),
             ("trireme_backup_failing", "Whether the last attempt failed", u64::from(!report.failing.is_empty())),
+            (
+                "trireme_backup_lag_seconds",
+                "How far the continuous backup may be behind; 0 on followers",
+                known.lag_s(),
+            ),
         ];
         for (name, help, value) in gauges {
             ConstGauge::new(value).encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)?;

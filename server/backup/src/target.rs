@@ -1,7 +1,9 @@
 //! The backup target: a folder or a bucket, behind one interface.
 
 use anyhow::{Context, Result};
+use bytes::Bytes;
 use futures::future::BoxFuture;
+use tokio::sync::mpsc;
 
 use crate::folder::Folder;
 use crate::location::Location;
@@ -35,10 +37,7 @@ impl BackupTarget {
     /// When the place cannot be read.
     pub fn list<'a>(&'a self, cluster: Option<&'a str>) -> BoxFuture<'a, Result<Vec<StoredBackup>>> {
         Box::pin(async move {
-            let found = match self {
-                Self::Folder(folder) => folder.list().await?,
-                Self::S3(bucket) => bucket.list().await?,
-            };
+            let found = self.objects("", "").await?;
             let mut all: Vec<StoredBackup> = found
                 .into_iter()
                 .filter_map(|StoredObject { name, bytes }| {
@@ -50,6 +49,42 @@ impl BackupTarget {
             all.sort_by(|a, b| (a.taken_s, a.revision, &a.name).cmp(&(b.taken_s, b.revision, &b.name)));
             Ok(all)
         })
+    }
+
+    /// The target in a directory below this one.
+    pub(super) fn below(&self, directory: &str) -> Self {
+        match self {
+            Self::Folder(folder) => Self::Folder(folder.below(directory)),
+            Self::S3(bucket) => Self::S3(Box::new(bucket.below(directory))),
+        }
+    }
+
+    /// The files whose names begin with `prefix` and sort after `after`.
+    pub(super) async fn objects(&self, prefix: &str, after: &str) -> Result<Vec<StoredObject>> {
+        match self {
+            Self::Folder(folder) => folder.list(prefix.to_owned(), after.to_owned()).await,
+            Self::S3(bucket) => bucket.list(prefix, after).await,
+        }
+    }
+
+    /// The free space of a directory's disk.
+    pub(super) async fn free_bytes(&self) -> Option<u64> {
+        let Self::Folder(folder) = self else { return None };
+        folder.free_bytes().await
+    }
+
+    /// Removes the partial files that killed masters have left in a directory.
+    pub(super) async fn remove_abandoned(&self) -> Result<()> {
+        let Self::Folder(folder) = self else { return Ok(()) };
+        folder.remove_abandoned().await
+    }
+
+    /// As [`BackupTarget::put`], for a file that is in memory.
+    pub(super) async fn put_bytes(&self, name: &str, file: Bytes) -> Result<()> {
+        let (send, chunks) = mpsc::channel(1);
+        send.try_send(file)?;
+        drop(send);
+        self.put(name, chunks).await
     }
 
     /// Writes a backup, which appears whole or not at all.

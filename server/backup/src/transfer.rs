@@ -11,6 +11,8 @@ pub(super) type UploadChunks = mpsc::Receiver<Bytes>;
 pub(super) type DownloadChunks = mpsc::Receiver<io::Result<Bytes>>;
 /// Chunks in a channel: enough that disk and network do not wait for each other, and little memory.
 pub(super) const CHUNKS_AHEAD: usize = 4;
+/// Segments that are read or removed at a time: enough to hide the round trips to a distant store.
+pub(super) const PARALLEL_REQUESTS: usize = 16;
 
 /// A file or object at a target, whether it is a backup or not.
 pub(super) struct StoredObject {

@@ -37,8 +37,8 @@ fn chunks(length: usize) -> (Bytes, UploadChunks) {
     let (send, receive) = mpsc::channel(CHUNKS_AHEAD);
     let whole = bytes.clone();
     tokio::spawn(async move {
-        // So that parts are as long as they are meant to be.
-        for chunk in whole.chunks(PART / 4) {
+        // No part ends where a chunk does.
+        for chunk in whole.chunks(PART / 4 + 1) {
             if send.send(Bytes::copy_from_slice(chunk)).await.is_err() {
                 return;
             }
@@ -82,11 +82,19 @@ async fn a_backup_outlives_every_fault_that_passes() {
     check(Call::Complete, Fault::Late(Duration::from_millis(1000)), large, 1).await;
     check(Call::Get, Fault::CutOff, large, 2).await;
     mock.fail(Call::List, Fault::Busy);
-    let found = bucket.list().await.unwrap();
+    let found = bucket.list("", "").await.unwrap();
     assert_eq!(found.iter().map(|found| (found.name.as_str(), found.bytes)).collect::<Vec<_>>(), [("x", large as u64)]);
     mock.fail(Call::Delete, Fault::Busy);
     bucket.remove("x").await.unwrap();
     assert!(read(&bucket, "x").await.unwrap_err().to_string().contains("NoSuchKey"));
+}
+
+#[tokio::test]
+async fn all_parts_but_the_last_have_one_length() {
+    let mut parts = Parts { chunks: chunks(2 * PART + 7).1, rest: Bytes::new(), length: PART };
+    for expected in [PART, PART, 7, 0] {
+        assert_eq!(parts.next().await.unwrap().bytes.len(), expected);
+    }
 }
 
 #[tokio::test]
@@ -116,5 +124,5 @@ async fn an_upload_that_is_given_up_leaves_nothing_behind() {
     let refused = bucket.put("x", chunks(2 * PART).1).await.unwrap_err();
     assert!(format!("{refused:#}").contains("SlowDown"), "{refused:#}");
     assert_eq!(mock.open_uploads(), 0);
-    assert!(bucket.list().await.unwrap().is_empty());
+    assert!(bucket.list("", "").await.unwrap().is_empty());
 }

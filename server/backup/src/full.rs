@@ -1,0 +1,37 @@
+//! Writing a full backup to a target. It counts only after it was read back and found whole.
+
+use anyhow::{Context, Result};
+use raft_backup::{Backup, BackupSummary};
+use tokio::sync::mpsc;
+
+use crate::check;
+use crate::name::BackupName;
+use crate::target::BackupTarget;
+use crate::transfer::CHUNKS_AHEAD;
+
+/// `begin` runs on a blocking thread, which then makes the bytes as fast as the target takes them.
+pub(crate) async fn write(
+    target: &BackupTarget,
+    name: &BackupName,
+    begin: impl FnOnce() -> Result<Backup> + Send + 'static,
+) -> Result<BackupSummary> {
+    let revision = name.revision;
+    let name = name.to_string();
+    let (send, chunks) = mpsc::channel(CHUNKS_AHEAD);
+    let made = tokio::task::spawn_blocking(move || {
+        // An error: the upload has failed, and reports why.
+        let _ = begin()?.try_for_each(|chunk| send.blocking_send(chunk));
+        anyhow::Ok(())
+    });
+    target.put(&name, chunks).await?;
+    let checking = async {
+        made.await.context("making it was cut short")??;
+        check::check(target.get(&name).await?, revision).await
+    };
+    let checked = checking.await;
+    if checked.is_err() {
+        // A bad backup must not count. If it cannot be removed either, a restore finds out as this check did.
+        let _ = target.remove(&name).await;
+    }
+    checked.with_context(|| format!("{name} was written, and failed its check"))
+}
