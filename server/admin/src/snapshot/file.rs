@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use api_json::Value;
+use bytes::Bytes;
 use raft_backup::{Contents, Error, Reader, WrappedKeys, etcd};
 use raft_state::Payload;
 use serde::Serialize;
@@ -20,6 +21,8 @@ pub(super) struct CheckedBackup {
     pub(super) contents: Contents,
     /// The keys of Secrets, when they came with it.
     pub(super) keys: Option<WrappedKeys>,
+    /// The master's encrypted keys and settings; may be empty.
+    pub(super) files: Bytes,
 }
 
 /// The summary of a backup.
@@ -108,6 +111,7 @@ pub(super) fn read(path: &Path) -> Result<CheckedBackup> {
             summary: BackupSummary { format: "etcd", ..count(&contents, bytes) },
             contents,
             keys: None,
+            files: Bytes::new(),
         });
     }
     if !raft_backup::is_backup(&first) {
@@ -120,6 +124,7 @@ fn trireme(file: impl Read) -> Result<CheckedBackup> {
     let mut counted = CountingReader { file, bytes: 0 };
     let reader = Reader::new(&mut counted)?;
     let header = reader.header().clone();
+    let files = reader.files().clone();
     let contents = reader.contents()?;
     let bytes = counted.bytes;
     let summary = BackupSummary {
@@ -130,7 +135,7 @@ fn trireme(file: impl Read) -> Result<CheckedBackup> {
         keys_wrapped: Some(header.keys.is_some()),
         ..count(&contents, bytes)
     };
-    Ok(CheckedBackup { summary, contents, keys: header.keys })
+    Ok(CheckedBackup { summary, contents, keys: header.keys, files })
 }
 
 /// Counts the bytes that are read.

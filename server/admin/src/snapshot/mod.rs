@@ -3,9 +3,12 @@
 mod fetch;
 mod file;
 mod inspect;
+mod keys;
 mod list;
+mod recovery_key;
 mod restore;
 mod save;
+mod source;
 
 use anyhow::Result;
 use futures::future::LocalBoxFuture;
@@ -33,7 +36,9 @@ enum Command {
     /// Copy a backup out of a store onto this disk, and check it.
     Fetch(fetch::Args),
     /// Make the data folders of a new cluster from a backup.
-    Restore(restore::Args),
+    Restore(Box<restore::Args>),
+    /// Print the recovery key, the one secret that a restore needs. Keep it apart from the cluster and its backups.
+    RecoveryKey(recovery_key::Args),
 }
 
 /// Runs the command.
@@ -45,10 +50,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             Command::Inspect(args) => inspect::run(&args, output).await,
             Command::List(args) => list::run(&args, output).await,
             Command::Fetch(args) => fetch::run(&args, output).await,
-            Command::Restore(args) => {
-                let sound = file::open(&args.file, &args.s3).await?;
-                file::blocking(move || restore::run(&args, sound, output)).await
-            }
+            Command::Restore(args) => Box::pin(restore::run(*args, output)).await,
+            Command::RecoveryKey(args) => recovery_key::run(&args),
         }
     })
 }

@@ -3,27 +3,27 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use api_json::json;
-use api_kinds::registry::KINDS;
 use raft_backup::{Contents, RevisionBump};
-use raft_node::RestoredState;
+use raft_node::{Identity, RestoredState};
 use raft_state::store::Member;
-use raft_state::{Keyring as _, Payload};
-use trireme_backup::S3Args;
+use trireme_backup::restore::RecoveredState;
 use trireme_join::FirstMember;
 use trireme_local::Layout;
-use trireme_pki::keyring::{Keyring, passphrase};
+use trireme_pki::keyring::Keyring;
 use trireme_process::say;
 
-use super::file::CheckedBackup;
+use super::file::blocking;
+use super::keys::{KeyArgs, Keys};
+use super::source::Source;
 use crate::output::Output;
 
 /// `trireme snapshot restore`
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The backup: a file, or `s3://bucket/prefix/name`.
-    pub(super) file: String,
+    #[command(flatten)]
+    source: Source,
     /// Folder of a new local cluster (./x up --dir starts it). It must not exist.
     #[arg(long, conflicts_with = "data_dir")]
     dir: Option<PathBuf>,
@@ -36,61 +36,75 @@ pub(super) struct Args {
     /// The local cluster's front door. [default: 6440]
     #[arg(long, conflicts_with = "data_dir")]
     base_port: Option<u16>,
-    /// Data folder of one master (`trireme server --data-dir`). It must not exist. Restore the same file on each.
+    /// Data directory of a master; once for each on this machine. It must not exist. Restore the same state on all.
     #[arg(long, requires = "members", env = "TRIREME_DATA_DIR")]
-    data_dir: Option<PathBuf>,
+    data_dir: Vec<PathBuf>,
     /// A member of the new cluster, `<id>=<name>,<peer address>,<api address>`; once for each, the same on all.
     #[arg(long = "member", value_delimiter = ';', env = "TRIREME_MEMBERS")]
     members: Vec<FirstMember>,
-    /// The keys of Secrets of the cluster that the backup is from. With --passphrase-file: where to put them.
-    #[arg(long, value_name = "FILE")]
-    secrets_key: Option<PathBuf>,
-    /// Opens the keys in the backup: the passphrase is the first line of this file.
-    #[arg(long, value_name = "FILE")]
-    passphrase_file: Option<PathBuf>,
+    /// The id of the new cluster, which then overrides that of `trireme server`.
+    #[arg(long, value_name = "ID", requires = "data_dir")]
+    cluster_id: Option<String>,
+    #[command(flatten)]
+    keys: KeyArgs,
     /// By how much to raise all revisions, so that none is below one that a client has seen since the backup.
     #[arg(long, value_name = "N", default_value_t = RevisionBump::default().0)]
     raise_revisions_by: u64,
-    #[command(flatten)]
-    pub(super) s3: S3Args,
 }
 
 /// Checks everything before it writes anything.
-pub(super) fn run(args: &Args, mut backup: CheckedBackup, output: Output) -> Result<()> {
-    let target = args.dir.as_ref().or(args.data_dir.as_ref()).context("where to? Give --dir or --data-dir")?;
-    if target.exists() {
-        bail!("{} exists: a restore never overwrites anything; name a folder that is not there yet", target.display());
+pub(super) async fn run(args: Args, output: Output) -> Result<()> {
+    let target = args.dir.as_ref().or(args.data_dir.first()).context("give --dir or --data-dir")?.clone();
+    for path in args.dir.iter().chain(&args.data_dir) {
+        let is_new = path.symlink_metadata().is_err() && path.file_name().is_some();
+        ensure!(is_new, "{} exists: a restore never overwrites anything; name a new directory", path.display());
     }
-    if holds_kubernetes(&backup.contents) {
-        eprintln!("{}", two_ways(&args.file));
+    let mut keys = args.keys.read()?;
+    let mut state = args.source.read(keys.keyring.as_ref()).await?;
+    blocking(move || {
+        args.keys.unlock(&mut keys, &mut state)?;
+        restore(&args, &target, keys, state, output)
+    })
+    .await
+}
+
+fn restore(args: &Args, target: &Path, keys: Keys, state: RecoveredState, output: Output) -> Result<()> {
+    let RecoveredState { cluster, time_us, mut contents, highest_revision, warnings, .. } = state;
+    if holds_kubernetes(&contents) {
+        eprintln!("{}", two_ways(&args.source.file));
     }
-    backup.contents.bump_revisions(RevisionBump(args.raise_revisions_by))?;
-    let keyring = keyring(args, &backup)?;
-    let keyring = seal(&mut backup.contents, keyring)?;
-    let revision = backup.contents.scalars.revision;
-    let (keys, leases) = (backup.summary.keys, backup.summary.leases);
-    let seed = RestoredState {
-        scalars: backup.contents.scalars,
-        versions: backup.contents.versions,
-        leases: backup.contents.leases,
-        revocations: backup.contents.revocations,
-        history: backup.contents.history,
+    for warning in &warnings {
+        eprintln!("warning: {warning}");
+    }
+    let from_revision = contents.scalars.revision;
+    let from = match time_us {
+        0 => format!("revision {from_revision}"),
+        _ => format!("the cluster {cluster} at {}, revision {from_revision}", api_kinds::time::rfc3339(time_us)),
     };
+    let undone = highest_revision.saturating_sub(from_revision);
+    contents.bump_revisions(RevisionBump(args.raise_revisions_by.saturating_add(undone)))?;
+    let Contents { scalars, versions, leases, revocations, history } = contents;
+    let seed = RestoredState { scalars, versions, leases, revocations, history };
     match &args.dir {
-        Some(dir) => restore_local(args, dir, keyring, &seed)?,
-        None => restore_one(args, target, keyring, &seed)?,
+        Some(dir) => restore_local(args, dir, keys.keyring, &seed)?,
+        None => restore_masters(args, keys, &seed)?,
     }
-    let restored =
-        json!({"folder": target.display().to_string(), "keys": keys, "leases": leases, "revision": revision});
+    let keys = seed.versions.len() as u64;
+    let leases = seed.leases.len() as u64;
+    let revision = scalars.revision;
+    let restored = json!({
+        "folder": target.display().to_string(), "keys": keys, "leases": leases, "revision": revision,
+        "from": from.as_str(), "fromRevision": from_revision, "warnings": api_json::to_value(&warnings)?,
+    });
     if output.value(&restored) {
         return Ok(());
     }
     say!("restored {keys} keys and {leases} leases at revision {revision}; everything before is compacted");
-    match &args.dir {
-        Some(dir) => say!("start it: ./x up --dir {}", dir.display()),
-        None => {
-            say!("restore the same file on the other masters, then start all with a --cluster-id never used before")
-        }
+    say!("the state is that of {from}");
+    if let Some(dir) = &args.dir {
+        say!("start it: ./x up --dir {}", dir.display());
+    } else if args.cluster_id.is_none() {
+        say!("restore the same state on the other masters, then start all with a --cluster-id never used before");
     }
     Ok(())
 }
@@ -108,57 +122,12 @@ fn two_ways(file: &str) -> String {
     )
 }
 
-/// The keys of the new cluster, which are those of the old one.
-fn keyring(args: &Args, backup: &CheckedBackup) -> Result<Option<Keyring>> {
-    let keyring = match (&args.passphrase_file, &backup.keys, &args.secrets_key) {
-        (Some(_), None, _) => bail!("the backup holds no keys that a passphrase opens: give --secrets-key"),
-        (Some(path), Some(wrapped), _) => Some(Keyring::unwrap(wrapped, &passphrase(path)?)?),
-        (None, _, Some(path)) => Some(Keyring::open(path)?),
-        (None, ..) => None,
-    };
-    if keyring.is_none() && backup.summary.sealed > 0 {
-        let from = if backup.keys.is_some() { " or --passphrase-file" } else { "" };
-        bail!(
-            "{} values are encrypted under keys {:?}: give the old cluster's secrets.key with --secrets-key{from}",
-            backup.summary.sealed,
-            backup.summary.key_ids
-        );
-    }
-    Ok(keyring)
-}
-
-/// Encrypts what the store keeps encrypted and an etcd snapshot holds in the clear.
-fn seal(contents: &mut Contents, keyring: Option<Keyring>) -> Result<Option<Keyring>> {
-    let prefixes: Vec<String> = KINDS.iter().filter(|kind| kind.sealed).map(|kind| kind.key_prefix()).collect();
-    let mut keyring = keyring;
-    for (_, record) in &mut contents.versions {
-        if !prefixes.iter().any(|prefix| record.key.starts_with(prefix.as_bytes())) {
-            continue;
-        }
-        if let Some(Payload::Object { json, splice_at }) = &record.payload {
-            let sealer = match keyring.take() {
-                Some(keyring) => keyring,
-                None => Keyring::generate()?,
-            };
-            record.payload = Some(sealer.seal(&record.key, json, *splice_at));
-            keyring = Some(sealer);
-        }
-    }
-    Ok(keyring)
-}
-
-/// Writes the keyring, or a new one, to a file that does not exist yet.
-fn write_keyring(keyring: Option<Keyring>, path: &Path) -> Result<Arc<Keyring>> {
-    let Some(keyring) = keyring else { return Keyring::open_or_generate(path).map(Arc::new) };
-    keyring.write(path)?;
-    Ok(Arc::new(keyring))
-}
-
 /// Restores every master of a local cluster.
 fn restore_local(args: &Args, dir: &Path, keyring: Option<Keyring>, seed: &RestoredState) -> Result<()> {
     let made = || {
         let layout = Layout::open_or_create(dir, args.masters, args.nodes, args.base_port, None)?;
-        let keyring = write_keyring(keyring, &layout.secrets_key())?;
+        let keyring = Arc::new(keyring.map_or_else(Keyring::generate, Ok)?);
+        keyring.write(&layout.secrets_key())?;
         for name in layout.shape.master_names() {
             write_data_folder(&layout.data(&name), &layout.members(), keyring.clone(), seed)?;
         }
@@ -170,20 +139,17 @@ fn restore_local(args: &Args, dir: &Path, keyring: Option<Keyring>, seed: &Resto
     })
 }
 
-/// Restores one master.
-fn restore_one(args: &Args, folder: &Path, keyring: Option<Keyring>, seed: &RestoredState) -> Result<()> {
+/// Restores the masters of `--data-dir`.
+fn restore_masters(args: &Args, keys: Keys, seed: &RestoredState) -> Result<()> {
     let members: Vec<Member> = args.members.iter().map(|member| member.0.clone()).collect();
-    let keyring = match (keyring, &args.secrets_key, &args.passphrase_file) {
-        (Some(keyring), Some(path), Some(_)) if path.exists() => {
-            bail!("{} exists: it is not overwritten with the {} keys of the backup", path.display(), keyring.count())
+    let keyring = Arc::new(args.keys.write(keys)?);
+    for directory in &args.data_dir {
+        write_data_folder(directory, &members, keyring.clone(), seed)?;
+        if let (Some(cluster), Some(identity)) = (args.cluster_id.clone(), Identity::read(directory)?) {
+            Identity { cluster, ..identity }.write(directory)?;
         }
-        (keyring, Some(path), _) if !path.exists() => write_keyring(keyring, path)?,
-        (Some(_), None, _) => bail!("where are the keys of Secrets to be put? Give --secrets-key"),
-        (Some(keyring), ..) => Arc::new(keyring),
-        // Nothing is sealed: any key will do, and none is needed.
-        (None, ..) => Arc::new(Keyring::generate()?),
-    };
-    write_data_folder(folder, &members, keyring, seed)
+    }
+    Ok(())
 }
 
 fn write_data_folder(folder: &Path, members: &[Member], keyring: Arc<Keyring>, seed: &RestoredState) -> Result<()> {

@@ -106,7 +106,10 @@ async fn backups_continue_after_failover_and_report_errors() -> Result<()> {
     let copy = folder.path().join("copy.backup");
     std::fs::copy(target.join(name), &copy).or_else(|_| {
         // It was pruned in the meantime: take the newest.
-        std::fs::copy(target.join(files(&target).pop().unwrap_or_default()), &copy)
+        std::fs::copy(
+            target.join(files(&target).into_iter().rfind(|name| name.ends_with(".backup")).unwrap_or_default()),
+            &copy,
+        )
     })?;
     let key = folder.path().join("secrets.key");
     std::fs::copy(cluster.dir().join("pki/secrets.key"), &key)?;
@@ -116,6 +119,76 @@ async fn backups_continue_after_failover_and_report_errors() -> Result<()> {
     let again = restore(&copy.display().to_string(), &key, &[]).await?;
     ensure!(again["metadata"]["uid"] == written["metadata"]["uid"], "{again}");
     Ok(())
+}
+
+/// Creates an object, and waits for the segment that has it. Returns its revision, and that segment.
+async fn write_and_back_up(cluster: &Cluster, target: &Path, path: &str, object: Value) -> Result<(u64, PathBuf)> {
+    let created = cluster.client(cluster.leader().await?).await?.post(path, &object).await?.success()?;
+    let revision: u64 = created["metadata"]["resourceVersion"].as_str().context("a revision")?.parse()?;
+    let segments = target.join("continuous/changes");
+    let last_revision = |name: &str| name.strip_suffix(".changes")?.rsplit('-').nth(2)?.parse::<u64>().ok();
+    let begun = Instant::now();
+    loop {
+        let has_base = files(&target.join("continuous")).iter().any(|name| name.ends_with(".backup"));
+        if has_base && let Some(name) = files(&segments).iter().find(|name| last_revision(name) >= Some(revision)) {
+            return Ok((revision, segments.join(name)));
+        }
+        ensure!(begun.elapsed() < TIMEOUT, "no segment has revision {revision}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_continuous_backup_restores_up_to_a_point_or_to_damage() -> Result<()> {
+    const SECRETS: &str = "/api/v1/namespaces/default/secrets";
+    let folder = tempfile::tempdir()?;
+    let at = |name: &str| folder.path().join(name).display().to_string();
+    let target = folder.path().join("backups");
+    let cluster = Cluster::with_variables(1, 0, &[("TRIREME_BACKUP_TO", &at("backups"))])?;
+    let named = |name: &str| json!({"metadata": {"name": name}});
+    write_and_back_up(&cluster, &target, SECRETS, named("s")).await?;
+    let (middle, segment) = write_and_back_up(&cluster, &target, CONFIG_MAPS, named("middle")).await?;
+    cluster.local(&["down"])?;
+    cluster.local(&["up"])?;
+    let (last, _) = write_and_back_up(&cluster, &target, CONFIG_MAPS, named("kept")).await?;
+    std::fs::copy(cluster.dir().join("pki/secrets.key"), at("key"))?;
+    cluster.local(&["down"])?;
+    // On a slow machine a scheduled backup has become due, which would stand in for a damaged segment.
+    for name in files(&target).iter().filter(|name| name.ends_with(".backup")) {
+        std::fs::remove_file(target.join(name))?;
+    }
+    ensure!(restore(&at("backups"), Path::new(&at("key")), &[]).await?["metadata"]["name"] == "kept");
+
+    let summary = |flags: &[&str]| -> Result<Value> {
+        let printed = snapshot(
+            &[&["restore", &at("backups"), "--dir", &at("new"), "--masters=1", "-ojson"], flags].concat(),
+            &[],
+        )?;
+        std::fs::remove_dir_all(at("new"))?;
+        Ok(serde_json::from_str(&printed)?)
+    };
+    let key = format!("--recovery-key={}", at("key"));
+    let earlier = summary(&[&key, &format!("--at={middle}")])?;
+    ensure!(earlier["fromRevision"] == middle && earlier["warnings"] == json!([]), "{earlier}");
+    ensure!(earlier["revision"].as_u64() >= Some(last + 1_000_000_000), "{earlier}");
+    ensure!(summary(&["--without-secrets"])?["warnings"] == json!(["secrets/default/s is not restored"]));
+
+    std::fs::write(at("wrong"), format!("1 {}=\n", "A".repeat(43)))?;
+    let refused = summary(&["--recovery-key", &at("wrong")]).expect_err("a wrong key").to_string();
+    ensure!(refused.contains("wrong key") && refused.contains("does not decrypt"), "{refused}");
+
+    let name = segment.file_name().context("a name")?.to_string_lossy();
+    let ends_before_segment = |expected: &str| {
+        let found = summary(&[&key])?;
+        let warning = found["warnings"][0].as_str().unwrap_or_default();
+        ensure!(warning.contains(&*name) && warning.contains(expected), "{found}");
+        ensure!(found["fromRevision"].as_u64().is_some_and(|revision| revision < middle), "{found}");
+        Ok(())
+    };
+    std::fs::write(&segment, &std::fs::read(&segment)?[..40])?;
+    ends_before_segment("cut short")?;
+    std::fs::remove_file(&segment)?;
+    ends_before_segment("is missing")
 }
 
 /// An S3-compatible store over a folder: versitygw, from `TRIREME_PEERS` or the path.

@@ -1,0 +1,49 @@
+//! `trireme snapshot recovery-key`: prints the one secret that a restore needs besides the backups.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use trireme_backup::recovery::{ClusterFiles, INSTALLATION, SECRETS_KEY};
+use trireme_pki::keyring::Keyring;
+
+/// `trireme snapshot recovery-key`
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// The directory with secrets.key and the CA: a master's --tls-dir, or the --authority of `trireme certs issue`.
+    #[arg(long, value_name = "DIRECTORY", default_value = trireme_install::TLS)]
+    tls_dir: PathBuf,
+}
+
+pub(super) fn run(args: &Args) -> Result<()> {
+    let key = collect(&args.tls_dir)?;
+    if !key.tls.contains_key("ca.key") {
+        eprintln!("warning: {} has no ca.key, so a restored cluster would get a new CA", args.tls_dir.display());
+    }
+    if args.tls_dir.with_file_name(INSTALLATION).exists() && !key.settings.contains_key("upgrade.key") {
+        eprintln!("warning: this master has no upgrade.key; run this on the first master to include it");
+    }
+    // Not `say!`: a full disk must be an error.
+    let text = format!("{:#}\n", api_json::to_value(&key)?);
+    std::io::Write::write_all(&mut std::io::stdout(), text.as_bytes()).context("writing the recovery key")
+}
+
+fn collect(tls_dir: &Path) -> Result<ClusterFiles> {
+    Keyring::open(&tls_dir.join(SECRETS_KEY))?;
+    Ok(ClusterFiles::read(tls_dir).into_recovery_key())
+}
+
+/// Reads what the command printed, a plain `secrets.key`, or a directory that has one. `-` is standard input.
+pub(super) fn read(path: &Path) -> Result<(Keyring, ClusterFiles)> {
+    let files = if path.is_dir() {
+        collect(path)?
+    } else {
+        let text = if path == "-" { std::io::read_to_string(std::io::stdin()) } else { std::fs::read_to_string(path) };
+        let text = text.with_context(|| format!("reading the recovery key {}", path.display()))?;
+        let parsed = ClusterFiles::parse(text.as_bytes());
+        parsed.unwrap_or_else(|| ClusterFiles { tls: [(SECRETS_KEY.to_owned(), text)].into(), ..Default::default() })
+    };
+    let keyring = files.tls.get(SECRETS_KEY).and_then(|text| Keyring::parse(text, SECRETS_KEY).ok());
+    let keyring = keyring
+        .with_context(|| format!("wrong key: {} is neither a recovery key nor a secrets.key", path.display()))?;
+    Ok((keyring, files))
+}

@@ -1,0 +1,86 @@
+//! The source of a restore: one backup, or a backup location and a moment.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use raft_backup::RestorePoint;
+use trireme_backup::catalog::RestoreError;
+use trireme_backup::restore::{self, RecoveredState, Selection};
+use trireme_backup::{BackupTarget, Location, S3Args, location};
+use trireme_pki::keyring::Keyring;
+use trireme_process::clock::now_us;
+
+use super::file;
+use crate::moment::Moment;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Source {
+    /// One backup, or where masters keep them: a file, a directory, or `s3://bucket/prefix`.
+    pub(super) file: String,
+    /// Restore an earlier state: 10m (ago), 14:05, 2026-03-01T14:05:00Z, or a revision. [default: the latest]
+    #[arg(long, value_name = "MOMENT")]
+    at: Option<Moment>,
+    /// The cluster or timeline to restore, if the location has several.
+    #[arg(long, value_name = "ID")]
+    from_cluster: Option<String>,
+    #[command(flatten)]
+    s3: S3Args,
+}
+
+impl Source {
+    pub(super) async fn read(&self, keyring: Option<&Keyring>) -> Result<RecoveredState> {
+        let may_be_object = location::is_remote(&self.file) && location::object(&self.file).is_ok();
+        let is_location = Path::new(&self.file).is_dir() || (location::is_remote(&self.file) && !may_be_object);
+        if is_location {
+            return self.read_location(keyring).await;
+        }
+        // The name of an object looks like a prefix, and the right to read it does not include the right to list.
+        match file::open(&self.file, &self.s3).await {
+            Ok(backup) => self.of_backup(backup),
+            Err(error) if may_be_object => match self.read_location(keyring).await {
+                Err(other) if matches!(other.downcast_ref(), Some(RestoreError::NoBackup)) => Err(error),
+                read => read,
+            },
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn read_location(&self, keyring: Option<&Keyring>) -> Result<RecoveredState> {
+        let point = match self.at {
+            None => RestorePoint::Latest,
+            Some(Moment::Revision(revision)) => RestorePoint::Revision(revision),
+            Some(Moment::Time(time)) => {
+                ensure!(time.as_microsecond() <= now_us(), "--at {time} is in the future");
+                RestorePoint::Time(time.as_microsecond())
+            }
+        };
+        let location: Location = self.file.parse().map_err(anyhow::Error::msg)?;
+        let target = BackupTarget::open(&location, &self.s3)?;
+        let selection = Selection { point, cluster: self.from_cluster.as_deref(), keyring };
+        let mut state = Box::pin(restore::read(&target, &selection)).await.with_context(|| self.file.clone())?;
+        let reached = state.contents.scalars.revision;
+        if matches!(point, RestorePoint::Revision(revision) if revision > reached) {
+            state
+                .warnings
+                .push(format!("the backups do not have the revision of --at; the last before it is {reached}"));
+        }
+        Ok(state)
+    }
+
+    fn of_backup(&self, backup: file::CheckedBackup) -> Result<RecoveredState> {
+        ensure!(
+            self.at.is_none() && self.from_cluster.is_none(),
+            "{} is a single backup: --at and --from-cluster need the directory or prefix that masters write to",
+            self.file
+        );
+        let taken_s = backup.summary.taken_s.and_then(|seconds| i64::try_from(seconds).ok()).unwrap_or_default();
+        Ok(RecoveredState {
+            cluster: backup.summary.cluster,
+            time_us: taken_s.saturating_mul(1_000_000),
+            contents: backup.contents,
+            files: vec![backup.files],
+            keys: backup.keys,
+            ..RecoveredState::default()
+        })
+    }
+}
