@@ -11,6 +11,7 @@ use axum::body::{Body, to_bytes};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Request, Response, StatusCode, Uri, header};
+use trireme_net::proxy::ProxyRules;
 use trireme_outbound::{AgentTunnels, NetworkDialer};
 use trireme_pki::CertifiedKey;
 use trireme_pki::credentials::MasterIdentity;
@@ -33,8 +34,13 @@ impl KubeconfigClient {
     /// # Errors
     /// When the kubeconfig cannot be read, or names no server.
     pub fn open(kubeconfig: &Path, context: Option<&str>) -> Result<Self> {
-        let server = webhook_config::read_context(kubeconfig, context, std::io::stdin().is_terminal())
+        let mut server = webhook_config::read_context(kubeconfig, context, std::io::stdin().is_terminal())
             .with_context(|| kubeconfig.display().to_string())?;
+        if server.proxy.is_none()
+            && let Some(url) = ProxyRules::from_environment().proxy_for(&server.url.parse()?)
+        {
+            server.proxy = Some(Arc::new(webhook_config::proxy(&url).context("HTTPS_PROXY or HTTP_PROXY")?));
+        }
         // A master's own certificates are never shown: the kubeconfig names what is.
         let none = MasterIdentity {
             ca_pem: String::new(),

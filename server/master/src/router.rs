@@ -108,7 +108,12 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         certificates,
     } = parts;
     let store: Arc<dyn Store> = node.clone();
-    let source = BackupSource { cluster: node.cluster_id().to_owned(), member: name, keyring: keyring.clone() };
+    let source = BackupSource {
+        cluster: node.cluster_id().to_owned(),
+        member: name,
+        keyring: keyring.clone(),
+        tls_dir: tls_dir.clone(),
+    };
     let (backup_status, backup_source) = (Arc::<BackupStatus>::default(), source.clone());
     let ca_pem = credentials.ca_pem.clone();
     let for_joiners = trireme_grpc::JoinCredentials { ca: ca.clone(), secrets_key: keyring.text() };

@@ -86,7 +86,7 @@ fn named(config: &Value, field: &str, name: &str) -> Value {
     found.map(|entry| entry[field].clone()).unwrap_or_default()
 }
 
-fn proxy(url: &str) -> Result<Proxy> {
+pub(super) fn proxy(url: &str) -> Result<Proxy> {
     let url = url::Url::parse(url)?;
     let (scheme, default_port) = match url.scheme() {
         "http" => (ProxyScheme::Http, 80),
