@@ -65,12 +65,13 @@ impl MemberList {
             }
             return Ok(list);
         }
+        // A restored or recovered cluster has another id than the configured one.
+        cluster_id.clone_into(&mut config.cluster_id);
         let peers: Vec<String> = api_json::from_value(content["peers"].clone())?;
         let is_first = |address: &String| config.initial_members.iter().any(|first| first.peer_address == *address);
         let later: Vec<String> = peers.into_iter().filter(|address| !is_first(address)).collect();
         if !later.is_empty() && !config.initial_members.is_empty() {
             config.id = 0;
-            cluster_id.clone_into(&mut config.cluster_id);
             if !has_id {
                 tracing::warn!(
                     "this master has lost its data, and waits to rejoin its cluster at {}. If the others have no quorum without it, \
