@@ -147,7 +147,7 @@ class Install(unittest.TestCase):
         self.on("m3", f"{joins[1]} --no-node")
         wait_for("three voters", lambda: sorted(self.members("m3").values()) == ["leader", "voter", "voter"], pause=0.3)
         self.passes("n1", f"curl --fail --max-time 1 {self.web}")
-        self.passes("n1", "test $(grep -c . /var/lib/kubelet/pki/masters) = 3")
+        self.passes("n1", f"cd /var/lib/kubelet/pki; grep {VIRTUAL} masters; test $(grep -c . masters) = 4")
 
     def the_doctor_finds_a_wrong_mtu(self, token):
         def doctor(machine, expected):

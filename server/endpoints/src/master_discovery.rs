@@ -3,6 +3,7 @@
 //! No certificate is needed, as with `cluster-info`: a client that reaches the port has one address already, and without a certificate
 //! the others are worth no more.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -13,6 +14,11 @@ use raft_state::store::{MemberKind, Store};
 /// A master's route.
 pub fn router(store: Arc<dyn Store>) -> Router {
     Router::new().route("/trireme/masters", get(list)).with_state(store)
+}
+
+/// The route by which nodes learn the virtual address, or `null`. They find a restored cluster there when all masters are lost.
+pub fn virtual_address_router(address: Option<SocketAddr>) -> Router {
+    Router::new().route("/trireme/virtual-address", get(move || async move { Json(address) }))
 }
 
 /// The masters that serve, without those that are leaving.

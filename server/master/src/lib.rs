@@ -339,7 +339,10 @@ fn serve(
             credentials: &credentials,
             certificates: certificates.clone(),
         };
-        let api = router::build(&node, parts, mode)?;
+        let mut api = router::build(&node, parts, mode)?;
+        let api_port = api_listener.local_addr()?.port();
+        let virtual_address = duties.virtual_address.map(|address| (address, api_port).into());
+        api.router = api.router.merge(trireme_endpoints::master_discovery::virtual_address_router(virtual_address));
         let api_tls = watch::Sender::new(api_tls(&ca.borrow(), &credentials.api, &access.authorities)?);
         let tls = api_tls.subscribe();
         let etcd_tls = etcd.as_ref().and_then(EtcdPort::tls_sender);

@@ -20,7 +20,7 @@ pub struct Args {
     /// An unused IPv4 address of the masters' subnet, which the leader holds; the same on all. The API must listen on 0.0.0.0,
     /// and its certificates name the address. Needs CAP_NET_ADMIN and CAP_NET_RAW.
     #[arg(long, value_name = "ADDRESS")]
-    virtual_address: Option<Ipv4Addr>,
+    pub(super) virtual_address: Option<Ipv4Addr>,
     /// A directory of manifests. Their objects are applied and kept so, and deleted when they are no longer in a file,
     /// except for namespaces, claims and others that hold data.
     #[arg(long, value_name = "DIRECTORY")]

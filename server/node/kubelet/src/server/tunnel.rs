@@ -31,10 +31,17 @@ const CONNECTION_WINDOW_BYTES: u32 = 128 << 20;
 
 pub async fn run(context: Arc<Context>) {
     let mut tunnels: BTreeMap<String, JoinSet<()>> = BTreeMap::new();
+    let mut virtual_address = None;
     loop {
         let answer = context.client.get("/trireme/masters").await;
         if let Ok(Ok(masters)) = answer.map(api_json::from_value::<Vec<String>>) {
-            context.client.set_fallbacks(masters.clone());
+            // Masters of earlier releases do not tell it.
+            if (tunnels.len() != masters.len() || masters.iter().any(|master| !tunnels.contains_key(master)))
+                && let Ok(address) = context.client.get("/trireme/virtual-address").await
+            {
+                virtual_address = address.as_str().map(str::to_owned);
+            }
+            context.client.set_fallbacks(masters.iter().chain(&virtual_address).cloned().collect());
             tunnels.retain(|master, _| masters.contains(master));
             for master in masters {
                 tunnels
