@@ -1,0 +1,24 @@
+//! The flags of `trireme install --restore`.
+
+#[derive(Debug, clap::Args)]
+pub struct RestoreArgs {
+    /// Bring a lost cluster back on this machine, with its CA, Secrets and settings: a directory, a file, or `s3://bucket/prefix`.
+    #[arg(long = "restore", value_name = "BACKUPS",
+          conflicts_with_all = ["join", "replacing", "cluster_cidr", "service_cluster_ip_range"])]
+    pub(super) source: Option<String>,
+    /// With --restore: what `trireme snapshot recovery-key` printed, or the cluster's secrets.key. [default: this machine's keys]
+    #[arg(long, value_name = "FILE", requires = "source")]
+    pub(super) recovery_key: Option<String>,
+    /// With --restore: an earlier state, as 10m (ago), 14:05, 2026-03-01T14:05:00Z, or a revision. [default: the latest]
+    #[arg(long, value_name = "MOMENT", requires = "source")]
+    pub(super) at: Option<String>,
+    /// With --restore: the cluster or timeline to restore, if the location has several.
+    #[arg(long, value_name = "ID", requires = "source")]
+    pub(super) from_cluster: Option<String>,
+    /// With --restore: the backups' --backup-passphrase-file, in place of the recovery key.
+    #[arg(long, value_name = "FILE", requires = "source", conflicts_with = "recovery_key")]
+    pub(super) passphrase_file: Option<String>,
+    /// With --restore, when the recovery key is lost: restore all objects but Secrets, under a new CA.
+    #[arg(long, requires = "source")]
+    pub(super) without_secrets: bool,
+}

@@ -1,0 +1,156 @@
+//! The backup location of an installation: S3 keys for the master's unit, and the same location for masters that join.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use api_json::json;
+use api_kube::Client;
+use api_types::View;
+use api_types::core::Secret;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use trireme_process::say;
+
+use crate::args::Args;
+use crate::layout::{Installation, Settings};
+use crate::steps::Steps;
+use crate::units;
+
+/// The unit's variables for S3. Only root may read it.
+const S3_ENVIRONMENT: &str = "/etc/trireme/s3.env";
+const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
+/// The Secret from which a joining master takes the location.
+const SECRET: &str = "trireme-backups";
+/// The variables that are passed on, each with the setting that replaces it. The first two are required.
+const VARIABLES: [(&str, &str); 6] = [
+    ("AWS_ACCESS_KEY_ID", ""),
+    ("AWS_SECRET_ACCESS_KEY", ""),
+    ("AWS_SESSION_TOKEN", ""),
+    ("AWS_ENDPOINT_URL", "s3-endpoint"),
+    ("AWS_REGION", "s3-region"),
+    ("AWS_CA_BUNDLE", "s3-ca"),
+];
+
+type Variables = BTreeMap<String, String>;
+
+/// The content of [`SECRET`].
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+struct SharedLocation {
+    settings: Settings,
+    variables: Variables,
+}
+
+fn is_backup_setting(key: &str) -> bool {
+    let is_word = key.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    is_word && (key.starts_with("backup-") || key.starts_with("s3-"))
+}
+
+/// The value of a `--server-setting`.
+pub(super) fn setting<'a>(args: &'a Args, key: &str) -> Option<&'a str> {
+    args.server_settings.iter().rfind(|(found, _)| found == key).map(|(_, value)| value.as_str())
+}
+
+/// The variables in [`S3_ENVIRONMENT`].
+pub(super) fn stored_variables() -> Variables {
+    let text = fs::read_to_string(S3_ENVIRONMENT).unwrap_or_default();
+    let pairs = text.lines().filter_map(|line| line.split_once('='));
+    pairs.map(|(name, value)| (name.to_owned(), value.trim_matches(['\'', '"']).to_owned())).collect()
+}
+
+/// Gives the unit this shell's keys, if the command names a bucket. Returns whether the master must restart.
+pub fn pass_keys(steps: &Steps, args: &Args) -> Result<bool> {
+    let mut variables = Variables::new();
+    if setting(args, "backup-to").is_some_and(|location| location.starts_with("s3://")) {
+        variables = stored_variables();
+        if std::env::var_os("AWS_ACCESS_KEY_ID").is_some() {
+            variables.remove("AWS_SESSION_TOKEN");
+        }
+        for (name, key) in VARIABLES {
+            if setting(args, key).is_some() {
+                variables.remove(name);
+            } else if let Some(value) = std::env::var(name).ok().filter(|value| !value.is_empty()) {
+                variables.insert(name.to_owned(), value);
+            }
+        }
+        ensure!(
+            VARIABLES[..2].iter().all(|(name, _)| variables.contains_key(*name)) || has_own_drop_in(),
+            "backups to s3:// need AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: set them for this command (sudo drops them), \
+             or choose a directory with --server-setting backup-to=DIRECTORY"
+        );
+    }
+    write_variables(steps, &variables)
+}
+
+/// Whether the administrator gives the unit its keys.
+fn has_own_drop_in() -> bool {
+    let files = fs::read_dir(units::drop_ins(units::MASTER)).into_iter().flatten().flatten();
+    let mut texts = files.filter_map(|file| fs::read_to_string(file.path()).ok());
+    texts.any(|text| text.contains("AWS_ACCESS_KEY_ID") || text.contains("EnvironmentFile=/"))
+}
+
+/// Without variables the file stays as it is.
+fn write_variables(steps: &Steps, variables: &Variables) -> Result<bool> {
+    let mut text = String::new();
+    for (name, value) in VARIABLES.iter().filter_map(|(name, _)| variables.get_key_value(*name)) {
+        ensure!(!value.contains(['\'', '\n', '\r']), "{name} must not contain an apostrophe or a line break");
+        text.push_str(&format!("{name}='{value}'\n"));
+    }
+    let mut has_changed = !text.is_empty() && steps.write(Path::new(S3_ENVIRONMENT), text.as_bytes(), 0o600)?;
+    let drop_in = format!("[Service]\nEnvironmentFile=-{S3_ENVIRONMENT}\n");
+    if (has_changed || Path::new(S3_ENVIRONMENT).exists())
+        && steps.write(&units::drop_ins(units::MASTER).join("s3.conf"), drop_in.as_bytes(), 0o644)?
+    {
+        steps.run(&["systemctl", "daemon-reload"])?;
+        has_changed = true;
+    }
+    Ok(has_changed)
+}
+
+async fn published(client: &Client) -> Result<Option<SharedLocation>> {
+    let found = match client.get(&format!("{SECRETS}/{SECRET}")).await {
+        Err(error) if error.code() == 404 => return Ok(None),
+        found => found.with_context(|| format!("reading the Secret {SECRET}"))?,
+    };
+    let text = STANDARD.decode(Secret::of(&found).data().get("location").unwrap_or_default()).unwrap_or_default();
+    Ok(Some(api_json::from_slice(&text).unwrap_or_default()))
+}
+
+/// Stores this master's backup settings for those that join later, if the command has set one.
+pub async fn publish(client: &Client, args: &Args, installation: &Installation) -> Result<()> {
+    if !args.server_settings.iter().any(|(key, _)| is_backup_setting(key)) {
+        return Ok(());
+    }
+    let mut location = SharedLocation { settings: installation.server_settings.clone(), variables: stored_variables() };
+    location.settings.retain(|key, _| is_backup_setting(key));
+    let secret =
+        json!({"metadata": {"name": SECRET}, "data": {"location": STANDARD.encode(api_json::to_vec(&location)?)}});
+    let written = match published(client).await? {
+        Some(present) if present == location => return Ok(()),
+        Some(_) => client.update(&format!("{SECRETS}/{SECRET}"), &secret).await,
+        None => client.create(SECRETS, &secret).await,
+    };
+    written.map(drop).with_context(|| format!("writing the Secret {SECRET}"))
+}
+
+/// Gives a joining master the cluster's backup settings, unless it has a location of its own, or cannot use that one.
+pub async fn receive(steps: &Steps, client: &Client, installation: &mut Installation) -> Result<()> {
+    if installation.server_settings.contains_key("backup-to") {
+        return Ok(());
+    }
+    let Some(SharedLocation { settings, variables }) = published(client).await? else { return Ok(()) };
+    let is_lacking = |value: &&String| {
+        (value.starts_with('/') && !Path::new(value).exists())
+            || (value.starts_with("s3://") && !variables.contains_key("AWS_ACCESS_KEY_ID"))
+    };
+    if let Some(lacking) = settings.values().flatten().chain(variables.get("AWS_CA_BUNDLE")).find(is_lacking) {
+        say!("  warning: this machine has no access to {lacking}, so it keeps backups on its own disk while it leads");
+        return Ok(());
+    }
+    for (key, values) in settings.into_iter().filter(|(key, _)| is_backup_setting(key)) {
+        installation.server_settings.entry(key).or_insert(values);
+    }
+    write_variables(steps, &variables).map(drop)
+}

@@ -1,0 +1,6 @@
+//! Backups of an installation: where they go, and `trireme install --restore`.
+
+pub mod flags;
+pub mod location;
+pub mod restore;
+mod saved_settings;

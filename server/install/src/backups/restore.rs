@@ -1,0 +1,218 @@
+//! `trireme install --restore`: puts a lost cluster's keys, settings and data in place, for an ordinary installation to start.
+//!
+//! `trireme snapshot restore` first makes all of that in a temporary directory, so a wrong key or a bad backup changes nothing.
+//! The restored cluster has a new id, by which it refuses old masters that return.
+
+use std::fs::{self, Permissions};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use api_json::Value;
+use raft_node::Identity;
+use tempfile::TempDir;
+use trireme_pki::keyring::Keyring;
+use trireme_process::say;
+
+use super::location::{setting, stored_variables};
+use super::saved_settings;
+use crate::args::Args;
+use crate::layout::{API_PORT, BACKUPS, ETC, Installation, PEER_PORT, SERVER_SETTINGS, STATE, TLS, USER};
+use crate::steps::{Steps, output, own_program};
+use crate::{master, units};
+
+/// Exists from a restore's first change until its cluster serves, and holds the new cluster's id.
+const UNFINISHED: &str = "/etc/trireme/.restoring";
+/// The beginning of the names of temporary directories.
+const STAGING_PREFIX: &str = ".trireme-restore-";
+/// Files that an installation writes itself, or that root acts on. They are never taken from a backup.
+const OWN_FILES: [&str; 4] = ["installation.json", "kubeconfig", "node.yaml", "server.yaml"];
+
+/// A restored cluster in a temporary directory.
+pub struct StagedCluster {
+    directory: TempDir,
+    source: String,
+}
+
+/// Reads the backup, and adds its settings to the flags. `None` when there is nothing to put in place.
+pub fn stage(args: &mut Args) -> Result<Option<StagedCluster>> {
+    let unfinished = fs::read_to_string(UNFINISHED).ok();
+    if args.restore.source.is_none() && unfinished.is_none() {
+        return Ok(None);
+    }
+    ensure!(rustix::process::geteuid().is_root(), "run this as root");
+    let earlier = Installation::read()?;
+    let chosen_dir = PathBuf::from(setting(args, "data-dir").unwrap_or(STATE));
+    let data_dir = earlier.as_ref().map_or(chosen_dir, Installation::data_dir);
+    let cluster = Identity::read(&data_dir).ok().flatten().map(|identity| identity.cluster);
+    let is_placed = cluster.is_some() && cluster == unfinished;
+    let is_configured = Path::new(SERVER_SETTINGS).exists();
+    if is_placed && is_configured {
+        say!("The backup is in place; its installation goes on.");
+        return Ok(None);
+    }
+    let source = args.restore.source.clone().context("a restore was interrupted: run its command again")?;
+    ensure!(
+        earlier.as_ref().is_none_or(|it| it.is_master),
+        "this machine is a node: restore on a master or a new machine"
+    );
+    // Only a master writes a log, so a state without one is what an interrupted restore has left.
+    let has_data = data_dir.join("log").exists() || (unfinished.is_none() && data_dir.join("state").exists());
+    ensure!(
+        !has_data && !units::is_active(units::MASTER),
+        "this machine has a cluster, and a restore never overwrites one. To replace it, run `systemctl stop trireme-server` on \
+         every master, move {} away, and run this command again",
+        data_dir.display()
+    );
+    let name =
+        earlier.as_ref().map(|it| it.name.clone()).or(args.name.clone()).unwrap_or_else(server_kubelet::hostname);
+    // A master corrects its addresses when it starts.
+    let address = args.address.or(earlier.map(|it| it.address)).or_else(|| server_kubelet::default_address(&[]));
+    let address = address.unwrap_or(Ipv4Addr::LOCALHOST.into());
+    let member = format!("1={name},{},{}", SocketAddr::new(address, PEER_PORT), SocketAddr::new(address, API_PORT));
+    let staged = StagedCluster { directory: staging_directory(&data_dir)?, source };
+    staged.read_backup(args, &member)?;
+    staged.check_present_keys()?;
+    if !is_configured {
+        saved_settings::apply(&staged.path("keys/settings"), address, args)?;
+    }
+    Ok(Some(staged))
+}
+
+/// A private directory beside the data directory. Those of killed restores are removed, because they hold keys.
+fn staging_directory(data_dir: &Path) -> Result<TempDir> {
+    let parent = data_dir.ancestors().skip(1).find(|it| it.is_dir()).context("data-dir must be an absolute path")?;
+    for entry in fs::read_dir(parent)?.flatten() {
+        if entry.file_name().to_string_lossy().starts_with(STAGING_PREFIX) {
+            fs::remove_dir_all(entry.path())?;
+        }
+    }
+    let created =
+        tempfile::Builder::new().prefix(STAGING_PREFIX).permissions(Permissions::from_mode(0o700)).tempdir_in(parent);
+    created.with_context(|| format!("creating a directory in {}", parent.display()))
+}
+
+/// Ends a restore whose cluster serves.
+pub fn finish(steps: &Steps) -> Result<()> {
+    if !steps.is_dry_run && Path::new(UNFINISHED).exists() {
+        fs::remove_file(UNFINISHED).context(UNFINISHED)?;
+        say!("The cluster is restored, with this machine as its only master.");
+    }
+    Ok(())
+}
+
+impl StagedCluster {
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    fn read_backup(&self, args: &Args, member: &str) -> Result<()> {
+        let given = &args.restore;
+        let has_own_keys = given.passphrase_file.is_none() && Path::new(TLS).join("secrets.key").exists();
+        let cluster_id = format!("{:016x}", rand::random::<u64>());
+        let flags = [
+            ("member", Some(member)),
+            ("cluster-id", Some(cluster_id.as_str())),
+            ("recovery-key", given.recovery_key.as_deref().or(has_own_keys.then_some(TLS))),
+            ("passphrase-file", given.passphrase_file.as_deref()),
+            ("at", given.at.as_deref()),
+            ("from-cluster", given.from_cluster.as_deref()),
+        ];
+        let of_store = ["s3-endpoint", "s3-region", "s3-ca"].map(|key| (key, setting(args, key)));
+        let mut command = Command::new(own_program());
+        command.args(["snapshot", "restore", "--output=json"]);
+        command.arg("--data-dir").arg(self.path("data")).arg("--keys-dir").arg(self.path("keys"));
+        command
+            .args(flags.into_iter().chain(of_store).filter_map(|(flag, value)| Some(format!("--{flag}={}", value?))));
+        command.args(given.without_secrets.then_some("--without-secrets")).args(["--", &self.source]);
+        if std::env::var_os("AWS_ACCESS_KEY_ID").is_none() {
+            command.envs(stored_variables());
+        }
+        let done = command.stdin(Stdio::inherit()).stderr(Stdio::inherit()).output().context("reading the backup")?;
+        ensure!(done.status.success(), "the backup was not restored, and nothing was changed");
+        let summary: Value = api_json::from_slice(&done.stdout)?;
+        say!("The backup has {} keys of {}.", summary["keys"], summary["from"].as_str().unwrap_or_default());
+        Ok(())
+    }
+
+    /// A machine keeps the keys that it has, so they must be this cluster's.
+    fn check_present_keys(&self) -> Result<()> {
+        let present = Path::new(TLS).join("secrets.key");
+        ensure!(
+            !present.exists() || Keyring::open(&present)?.has_keys_of(&Keyring::open(&self.path("keys/secrets.key"))?),
+            "{} belongs to another cluster than the backup, and is not replaced: restore on a machine without an installation",
+            present.display()
+        );
+        Ok(())
+    }
+
+    /// Moves everything into place. It can be repeated after an interruption.
+    pub fn place(self, steps: &Steps, installation: &Installation) -> Result<()> {
+        let data_dir = installation.data_dir().display().to_string();
+        if !steps.begin(format_args!("restore the keys into {TLS}, and the objects into {data_dir}")) {
+            return Ok(());
+        }
+        let identity = Identity::read(&self.path("data"))?.context("the restored data has no identity")?;
+        steps.write(Path::new(UNFINISHED), identity.cluster.as_bytes(), 0o600)?;
+        steps.save(installation)?;
+        master::add_user(steps)?;
+        output(&["install", "--directory", "--mode=700", TLS, &data_dir])?;
+        for (name, text) in files(&self.path("keys"))? {
+            write_missing(steps, &format!("{TLS}/{name}"), &text, 0o600)?;
+        }
+        self.place_settings(steps)?;
+        let state = format!("{data_dir}/state");
+        output(&["rm", "--recursive", "--force", &state])?;
+        // The data directory may be a file system of its own.
+        output(&["mv", &self.path("data/state").display().to_string(), &state])?;
+        give_to_master(TLS)?;
+        give_to_master(&data_dir)?;
+        // The lost master's user may have had another id. A network file system may refuse.
+        let backups =
+            installation.server_settings.get("backup-to").and_then(|it| it.last()).map_or(BACKUPS, String::as_str);
+        if Path::new(backups) == Path::new(&self.source)
+            && Path::new(backups).is_dir()
+            && let Err(error) = give_to_master(backups)
+        {
+            say!("  warning: {error:#}");
+        }
+        output(&["find", &data_dir, "-exec", "sync", "{}", "+"])?;
+        // Last: with the identity the restore counts as placed.
+        Identity { member: 1, ..identity }.write(Path::new(&data_dir))?;
+        give_to_master(&data_dir)
+    }
+
+    /// Writes the upgrade keys, and the files that settings name.
+    fn place_settings(&self, steps: &Steps) -> Result<()> {
+        let all = files(&self.path("keys/settings"))?;
+        for (name, text) in &all {
+            let path = format!("{ETC}/{name}");
+            let is_named = all.iter().any(|(other, text)| other != name && text.contains(name));
+            if name == "upgrade.key" {
+                write_missing(steps, &path, text, 0o600)?;
+            } else if name == "upgrade.pub" {
+                write_missing(steps, &path, text, 0o644)?;
+            } else if is_named && !OWN_FILES.contains(&name.as_str()) && !name.ends_with(".env") {
+                write_missing(steps, &path, text, 0o640)?;
+                output(&["chgrp", USER, &path])?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The names and texts of the files in a directory, if it exists.
+fn files(directory: &Path) -> Result<Vec<(String, String)>> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten().filter(|entry| entry.path().is_file());
+    entries.map(|it| Ok((it.file_name().to_string_lossy().into_owned(), fs::read_to_string(it.path())?))).collect()
+}
+
+fn write_missing(steps: &Steps, path: &str, text: &str, mode: u32) -> Result<()> {
+    if Path::new(path).exists() { Ok(()) } else { steps.write(Path::new(path), text.as_bytes(), mode).map(drop) }
+}
+
+fn give_to_master(path: &str) -> Result<()> {
+    output(&["chown", "--recursive", "--no-dereference", &format!("{USER}:"), path]).map(drop)
+}
