@@ -57,6 +57,8 @@ pub struct Args {
     /// A directory whose `bin` has containerd, runc and nft, for a machine without them. [default: the distribution's packages]
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) runtime_dir: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) restore: crate::backups::flags::RestoreArgs,
     /// Take the place of kubeadm's control plane, with its objects, addresses and keys. Pods keep running. Run it on every
     /// control-plane machine.
     #[arg(long, group = "replacing", conflicts_with_all = ["join", "address", "virtual_address", "cluster_cidr", "service_cluster_ip_range",

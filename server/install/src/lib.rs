@@ -3,6 +3,7 @@
 //! Every step looks first whether it is done, so a second run changes nothing, and a run that failed can be repeated.
 
 mod args;
+mod backups;
 mod inheritance;
 mod kubelet;
 mod layout;
@@ -44,11 +45,16 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
         if args.take_over || take_over::is_unfinished() {
             return Box::pin(take_over::run(&mut args)).await;
         }
+        let staged = backups::restore::stage(&mut args)?;
         let mut installation =
             if args.replace_kubelet { Box::pin(kubelet::check(&args)).await? } else { preflight::check(&args).await? };
         let (steps, is_first) = (Steps::new(args.dry_run), !installation.is_complete);
         let change = Box::pin(reconfigure::begin(&steps, &args, &mut installation)).await?;
         say!("{}", installation.describe());
+        let has_new_keys = installation.is_master && backups::location::pass_keys(&steps, &args)?;
+        if let Some(staged) = staged {
+            staged.place(&steps, &installation)?;
+        }
         // First, so that `uninstall` finds an installation that has failed.
         steps.save(&installation)?;
         let is_upgrade = install_binary(&steps, &installation)?;
@@ -57,7 +63,7 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
             runtime::install(&steps, &args, &mut installation)?;
         }
         if installation.is_master {
-            let must_restart = is_upgrade || change.restarts(units::MASTER);
+            let must_restart = is_upgrade || has_new_keys || change.restarts(units::MASTER);
             change.revert_on_error(master::install(&steps, &args, &mut installation, must_restart).await)?;
         }
         if installation.is_node {
@@ -74,6 +80,7 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
         }
         (installation.is_complete, installation.has_left) = (true, false);
         steps.save(&installation)?;
+        backups::restore::finish(&steps)?;
         match &args.token {
             _ if !steps.has_changed() => say!("Nothing to do: all is installed, and serves."),
             None if is_first && installation.is_master => master::print_next_steps(&installation).await?,

@@ -93,6 +93,7 @@ pub async fn install(steps: &Steps, args: &Args, installation: &mut Installation
     // No pod is admitted before its namespace has this account.
     let serves = async || Ok(client.get("/api/v1/namespaces/default/serviceaccounts/default").await.map(drop)?);
     wait_until(args.timeout, serves).await.map_err(|error| units::with_log(units::MASTER, &error))?;
+    crate::backups::location::publish(&client, args, installation).await?;
     if installation.join.is_empty() && !installation.is_complete {
         publish(&client, args, installation).await?;
     }
@@ -142,6 +143,7 @@ async fn join(steps: &Steps, args: &Args, installation: &mut Installation) -> Re
     let client = Client::new(access(installation.join.clone())?)?;
     node_identity::claim_for_master(&client, installation).await?;
     inheritance::receive(steps, &client, installation).await?;
+    crate::backups::location::receive(steps, &client, installation).await?;
     match client.get(&format!("{CONFIG_MAPS}/{SHARED}")).await {
         Ok(found) => {
             let text = ConfigMap::of(&found).data().get("settings").unwrap_or("{}");
@@ -292,7 +294,12 @@ pub async fn print_next_steps(installation: &Installation) -> Result<()> {
     let expiration = api_types::time::rfc3339(now_us() + i64::from(TOKEN_TTL_S) * 1_000_000);
     Client::new(access)?.create("/api/v1/namespaces/kube-system/secrets", &token.secret(&expiration)).await?;
     say!("\nAnd on any number of nodes:\n\n  trireme install --join {api} --token {token}\n");
-    say!("`trireme cluster add` and `trireme cluster add-node` make further tokens. Backups go to {BACKUPS}.");
-    say!("Keep copies of {TLS}/secrets.key and {} on another machine.", crate::layout::UPGRADE_KEY);
+    let backups =
+        installation.server_settings.get("backup-to").and_then(|it| it.last()).map_or(BACKUPS, String::as_str);
+    say!("`trireme cluster add` and `trireme cluster add-node` make further tokens. Backups go to {backups}.");
+    say!(
+        "Keep them and the recovery key off this machine: `trireme install --restore` needs both. Save the key now:\n"
+    );
+    say!("  (umask 077; trireme snapshot recovery-key > recovery.key)");
     Ok(())
 }
