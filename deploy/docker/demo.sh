@@ -119,11 +119,7 @@ k delete deployment web
 for name in m1 m2 m3; do docker volume rm "$(volume "$name")" >/dev/null; done
 
 step "the cluster comes back from the backup: each master's disk is made from it, and all begin as a new cluster"
-for name in m1 m2 m3; do
-  runs --no-deps "$name" snapshot restore /backups/demo.backup --secrets-key=/tls/secrets.key
-done
-export TRIREME_CLUSTER_ID=compose-restored
-"${compose[@]}" up -d
+deploy/docker/restore.sh /backups/demo.backup
 within 60 voters 3
 k rollout status deployment/web --timeout=60s
 k get deployment web

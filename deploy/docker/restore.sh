@@ -1,0 +1,43 @@
+#!/usr/bin/env bash
+# Restores the Compose cluster into empty volumes, and starts it:
+#
+#   deploy/docker/restore.sh [BACKUPS] [--recovery-key FILE] [--at MOMENT] [--from-cluster ID] [--without-secrets]
+#
+# BACKUPS is s3://bucket/prefix, a path below /backups in that volume, or a path on this machine; by default TRIREME_BACKUP_TO or
+# /backups. The recovery key is needed if the volume `authority` is lost too. COMPOSE names the version of Compose to use.
+set -euo pipefail
+if [ -n "${COMPOSE:-}" ]; then read -ra compose <<<"$COMPOSE"
+elif docker compose version >/dev/null 2>&1; then compose=(docker compose)
+else compose=(docker-compose); fi
+
+backups=${TRIREME_BACKUP_TO:-/backups}
+options=(--rm -T)
+if [[ $# != 0 && $1 != -* ]]; then
+  backups=$1
+  shift
+  if [[ $backups != s3://* && $backups/ != /backups/* ]]; then
+    options+=(-v "$(realpath -e "$backups"):/source:ro")
+    backups=/source
+  fi
+fi
+
+# The new id makes the cluster refuse old masters that return.
+flags=("--cluster-id=${TRIREME_CLUSTER_ID:-compose}-$(date +%s)")
+key=
+default_key=(--recovery-key=/volumes/authority)
+while [ $# != 0 ]; do
+  case $1 in
+    --recovery-key) key=${2:?--recovery-key needs a file}; shift ;;
+    --recovery-key=*) key=${1#*=} ;;
+    --without-secrets) default_key=(); flags+=("$1") ;;
+    *) flags+=("$1") ;;
+  esac
+  shift
+done
+# The key goes through standard input, because the container's user cannot read a private file.
+if [ -n "$key" ]; then flags+=(--recovery-key=-); else flags+=("${default_key[@]}"); fi
+exec <"${key:-/dev/null}"
+
+cd "$(dirname "$0")/../.."
+"${compose[@]}" -f docker-compose.yml -f deploy/docker/restore.yml run "${options[@]}" restore "$backups" "${flags[@]}"
+"${compose[@]}" up -d
