@@ -22,6 +22,9 @@ use crate::watch::WatchHub;
 /// The timeout of a request without one, and the longest: as etcd's default, which covers an election.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 
+/// The same for reads and writes of keys while the member has a quorum: large values on a slow link delay them, and do not fail them.
+pub(crate) const KV_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The dependencies and settings of an [`EtcdApi`].
 pub struct Options {
     /// The store of this member.
@@ -141,4 +144,39 @@ impl EtcdApi {
 /// The deadline of a request with this timeout of the client's.
 pub(crate) fn deadline(limit: Option<Duration>) -> Instant {
     Instant::now() + limit.map_or(REQUEST_TIMEOUT, |limit| limit.min(REQUEST_TIMEOUT))
+}
+
+/// Fails a call once it has taken [`REQUEST_TIMEOUT`] and the member has no quorum.
+pub(crate) async fn while_connected<T>(
+    status: &watch::Receiver<StoreStatus>,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let lost = async {
+        tokio::time::sleep(REQUEST_TIMEOUT).await;
+        drop(status.clone().wait_for(|status| !status.ready).await);
+    };
+    tokio::select! {
+        biased;
+        result = call => result,
+        () = lost => Err(Status::TIMEOUT),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_member_without_a_quorum_times_out_as_soon_as_etcd() {
+        for (ready, takes_s, expected) in [(true, 20, (true, 20)), (false, 20, (false, 7)), (false, 5, (true, 5))] {
+            let status = watch::Sender::new(StoreStatus { ready, ..StoreStatus::default() });
+            let begun = tokio::time::Instant::now();
+            let call = async {
+                tokio::time::sleep(Duration::from_secs(takes_s)).await;
+                Ok(())
+            };
+            let result = while_connected(&status.subscribe(), call).await;
+            assert_eq!((result.is_ok(), begun.elapsed().as_secs()), expected);
+        }
+    }
 }

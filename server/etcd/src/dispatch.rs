@@ -17,6 +17,7 @@ use panic_boundary::{Panic, Part, contain_future};
 use prost::Message;
 
 use crate::EtcdApi;
+use crate::api::{KV_TIMEOUT, while_connected};
 use crate::auth::Caller;
 use crate::gateway;
 use crate::grpc::{self, Body, FrameStream};
@@ -80,11 +81,12 @@ impl EtcdApi {
             return grpc::status_response(&Status::NO_LEADER);
         }
         let limit = grpc::timeout(&parts.headers);
-        let deadline = crate::api::deadline(limit);
+        let deadline = Instant::now() + limit.map_or(KV_TIMEOUT, |limit| limit.min(KV_TIMEOUT));
+        let status = &self.headers.status;
         let result = match parts.uri.path() {
-            PUT => return grpc::unary_response(self.call_put(body, deadline).await),
-            RANGE => self.call_range(body, deadline).await,
-            TXN => return grpc::unary_response(self.call_txn(body, deadline).await),
+            PUT => return grpc::unary_response(while_connected(status, self.call_put(body, deadline)).await),
+            RANGE => while_connected(status, self.call_range(body, deadline)).await,
+            TXN => return grpc::unary_response(while_connected(status, self.call_txn(body, deadline)).await),
             path => Box::pin(self.call_other(path, body, needs_leader, limit, Caller::of(&parts))).await,
         };
         result.unwrap_or_else(|status| grpc::status_response(&status))
