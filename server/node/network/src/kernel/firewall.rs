@@ -92,11 +92,14 @@ pub async fn set_firewalld_zone(tunnel: &str, wanted: bool) -> Result<()> {
     if links.is_empty() {
         return Ok(());
     }
-    let mut command = Command::new(FIREWALL_CMD);
-    command.arg("--zone=trusted").args(links.iter().map(|link| format!("--{verb}-interface={link}")));
-    let done = tokio::time::timeout(FIREWALL_CMD_LIMIT, command.stdin(Stdio::null()).kill_on_drop(true).output()).await;
-    let done = done.context("firewalld does not answer")??;
-    ensure!(done.status.success(), "firewall-cmd: {}", String::from_utf8_lossy(&done.stderr).trim());
+    // A reload keeps only the permanent configuration.
+    for scope in [Some("--permanent"), None] {
+        let mut command = Command::new(FIREWALL_CMD);
+        command.args(scope).arg("--zone=trusted").args(links.iter().map(|link| format!("--{verb}-interface={link}")));
+        let done = command.stdin(Stdio::null()).kill_on_drop(true).output();
+        let done = tokio::time::timeout(FIREWALL_CMD_LIMIT, done).await.context("firewalld does not answer")??;
+        ensure!(done.status.success(), "firewall-cmd: {}", String::from_utf8_lossy(&done.stderr).trim());
+    }
     Ok(())
 }
 
