@@ -32,6 +32,7 @@ const OTHER_JSON: &[(&str, &str)] = &[
     ("server/node/network/src/cni/install.rs", "CNI"),
     ("server/node/network/src/cni/plugin.rs", "CNI"),
     ("server/node/network/src/cni/server.rs", "CNI"),
+    ("server/node/network/src/cni/test_pod.rs", "CNI"),
     ("server/node/network/src/servers/health.rs", "the answer to a load balancer's health check"),
     ("server/node/rule-planner/src/objects/pod.rs", "the reduced pods of /network/pods"),
     ("server/node/pod-planner/src/sync/resize.rs", "the summary in the message of an event"),
