@@ -15,15 +15,19 @@ class Mirror(Registry):
         login = base64.b64decode(value).decode() if scheme == "Basic" else ""
         if login:
             print(f"login={login};", flush=True)
-        if (scheme, value) == ("Bearer", "good"):
-            return self.send_error(404) if "/private/" in self.path else super().do_GET()
-        is_admitted = self.path.startswith("/token") and login == LOGIN
+        if (scheme, value) != ("Bearer", "good"):
+            self.authenticate(is_admitted=self.path.startswith("/token") and login == LOGIN)
+        elif "/private/" in self.path:
+            self.send_error(404)
+        else:
+            super().do_GET()
+
+    def authenticate(self, is_admitted: bool) -> None:
         self.send_response(200 if is_admitted else 401)
         self.send_header("WWW-Authenticate", f'Bearer realm="http://{self.headers["Host"]}/token",service="mirror"')
         self.end_headers()
         if is_admitted:
             self.wfile.write(b'{"token": "good"}')
-        return None
 
     def do_POST(self) -> None:
         """Refuses OAuth, so that the client repeats its login in a GET."""

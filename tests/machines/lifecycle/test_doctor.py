@@ -83,14 +83,16 @@ class Doctor(InstallationCase):
     def files_and_settings(self) -> None:
         files = "/etc/trireme/tls/secrets.key /var/backups/trireme /usr/local/lib/trireme/runtime/bin/runc"
         with self.fault("m1", f"for it in {files}; do mv $it $it~; done; rm -f /usr/*bin/runc", f"for it in {files}; do mv $it~ $it; done"):
-            self.finds("m1", ("secrets.key cannot be read", "before the master restarts"), ("trireme is gone", "mount"), ("runc is missing", "runc"))
+            self.finds("m1", ("secrets.key cannot be read", "before the master restarts"), ("trireme is gone", "mount"),
+                       ("runc is missing", "runc"))
         small_disk = "mount -t tmpfs -o size=1m none /var/lib/kubelet; fallocate -l 1m /var/lib/kubelet/full"
         with self.fault("m1", f"systemctl stop trireme-node; {small_disk}", "umount /var/lib/kubelet; systemctl start trireme-node"):
             self.finds("m1", (" 0 % are free", "free space"))
         self.on("m1", """systemctl disable trireme-node; echo 'max-pod: 5' >>/etc/trireme/node.yaml; echo '[' >/etc/trireme/manifests/a.yaml
-            kubectl -n kube-system patch secret trireme-registries -p '{"stringData": {"registries.yaml": "configs: {a: {auth: hidden}}"}}'""")
-        said = self.finds("m1", ("is disabled", "systemctl enable"), ("max-pod", "correct the file"), ("a.yaml", "manifests directory of m1"),
-                          ("trireme-registries", "registries.yaml"))
+            kubectl -n kube-system patch secret trireme-registries \
+                -p '{"stringData": {"registries.yaml": "configs: {a: {auth: hidden}}"}}'""")
+        said = self.finds("m1", ("is disabled", "systemctl enable"), ("max-pod", "correct the file"),
+                          ("a.yaml", "manifests directory of m1"), ("trireme-registries", "registries.yaml"))
         self.assertNotIn("hidden", said)
         self.passes("m1", "kubectl -n kube-system get events | grep InvalidRegistries")
 

@@ -28,8 +28,10 @@ class Machines(InstallationCase):
         self.install()
         shutil.copytree(cached("firewalls", download_firewalls), self.machines.folder / "media/firewalls")
         for name in ("m1", "n1"):
-            self.on(name, """for package in /media/trireme/firewalls/*; do dpkg-deb --fsys-tarfile $package | tar -xC / --keep-directory-symlink; done
-                for program in iptables ip6tables iptables-restore ip6tables-restore; do ln -sf xtables-nft-multi /usr/sbin/$program; done""")
+            self.on(name, """for package in /media/trireme/firewalls/*
+                do dpkg-deb --fsys-tarfile $package | tar -xC / --keep-directory-symlink; done
+                for program in iptables ip6tables iptables-restore ip6tables-restore
+                do ln -sf xtables-nft-multi /usr/sbin/$program; done""")
         self.on("m1", """cp /usr/share/ufw/ufw.conf /usr/share/ufw/iptables/*.rules /etc/ufw; sed -i s/^IPV6=yes/IPV6=no/ /etc/default/ufw
             ufw default reject incoming; ufw allow from 172.31.0.0/24; ufw --force enable""")
         self.on("n1", """cd /usr/share/polkit-1/actions; ln -sf *FirewallD1.server.policy* org.fedoraproject.FirewallD1.policy
@@ -45,10 +47,12 @@ class Machines(InstallationCase):
         images.build("busybox")
         self.power_on("m1")
         self.on("m1", "cat >/tmp/registries.yaml", REGISTRIES)
-        self.on("m1", "cd /etc/systemd/system; mkdir trireme-node.service.d; cat >trireme-node.service.d/cpus.conf", "[Service]\nCPUAffinity=0")
+        self.on("m1", "cd /etc/systemd/system; mkdir trireme-node.service.d; cat >trireme-node.service.d/cpus.conf",
+                "[Service]\nCPUAffinity=0")
         proxy = f'http://user:%24$x"@{LAN}:3128'
-        self.on("m1", f"""https_proxy='{proxy}' NO_PROXY={LAN} trireme install {self.machines.install_flags} --registries=/tmp/registries.yaml \
-            --node-setting=cgroup-driver=systemd --node-setting=node-labels=node-role.kubernetes.io/worker=,disk=ssd""")
+        self.on("m1", f"""https_proxy='{proxy}' NO_PROXY={LAN} trireme install {self.machines.install_flags} \
+            --registries=/tmp/registries.yaml --node-setting=cgroup-driver=systemd \
+            --node-setting=node-labels=node-role.kubernetes.io/worker=,disk=ssd""")
         for process in ("-x containerd", "-u trireme"):
             self.assertIn(f"HTTPS_PROXY={proxy}\0", self.on("m1", f"cat /proc/$(pgrep {process})/environ"))
         self.assertIn("control-plane,worker", self.on("m1", "kubectl get node -l disk=ssd"))
@@ -76,7 +80,8 @@ class Machines(InstallationCase):
         self.assertEqual(self.on("m1", "systemctl restart trireme-node; pgrep -x containerd"), before)
         self.on("m1", "rm /etc/systemd/system/trireme-node.service.d/proxy.env; systemctl restart trireme-node")
         self.assertNotIn("PROXY", self.on("m1", "cat /proc/$(pgrep -nx containerd)/environ"))
-        self.on("m1", """cp -r /media/runtime /var/lib/newer; echo >>/var/lib/newer/bin/containerd; trireme install --runtime-dir=/var/lib/newer
+        self.on("m1", """cp -r /media/runtime /var/lib/newer; echo >>/var/lib/newer/bin/containerd
+            trireme install --runtime-dir=/var/lib/newer
             cmp /var/lib/newer/bin/containerd /proc/$(pgrep -nx containerd)/exe""")
 
     def chain_a_plugin(self) -> None:

@@ -20,7 +20,7 @@ class StartPages(InstallationCase):
             line = f"{line} {self.machines.install_flags} {flags}"
         if line.startswith("trireme doctor"):
             # The disk's space and speed are the host's, and each emulated clock counts its own machine's instructions.
-            others = "grep ^PROBLEM /tmp/said | grep -v disk" + (" | grep -vE 'the clock of|is dated'" if self.machines.slowness > 1 else "")
+            others = "grep ^PROBLEM /tmp/said | grep -v disk" + (" | grep -vE 'clock of|is dated'" if self.machines.slowness > 1 else "")
             return self.passes(machine, f"({line}\n) | tee /tmp/said; grep -q '^ok' /tmp/said; ! {others}")
         return self.on(machine, f"cd; {line}")
 

@@ -4,8 +4,9 @@
 
 use std::time::Duration;
 
-use api_json::json;
 use api_types::core::{Pod, RestartPolicy};
+use api_types::meta::DeleteOptions;
+use api_types::{View, typed};
 use futures::future::join_all;
 use server_pod_planner::spec::limits::is_critical;
 use server_pod_planner::sync::{Instance, Kill, Observed, fencing};
@@ -69,8 +70,9 @@ async fn delete_if_replaced(context: &Context, handle: &PodHandle) {
     let is_shut_down =
         handle.kill.get().is_some_and(|kill| kill.reason == "Terminated" || kill.reason == "NodeShutdown");
     if is_shut_down && matches!(controller_kind(&pod), Some("ReplicaSet" | "ReplicationController")) {
+        let options = typed!(DeleteOptions { preconditions: { uid: uid(&pod) } });
         // If this fails, the failed pod stays, as it does with the kubelet.
-        let _ = context.client.delete(&pod_path(&pod), &json!({"preconditions": {"uid": uid(&pod)}})).await;
+        let _ = context.client.delete(&pod_path(&pod), options.json()).await;
     }
 }
 
