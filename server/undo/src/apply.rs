@@ -12,8 +12,8 @@ use api_types::{View, typed};
 use crate::api::{Error, Request};
 use crate::change::{CLAIMS, DEFINITIONS, Key, NAMESPACES, STATEFUL_SETS, VOLUMES, meta, meta_mut};
 use crate::plan::{Action, Note, Plan, Step, Undo};
-use crate::target::Wanted;
 use crate::volumes::{self, Next};
+use crate::wanted::Wanted;
 use crate::{diff, finalizers, kinds, managers, owners, status};
 
 /// Between two looks at what controllers do.

@@ -20,6 +20,7 @@ mod target;
 #[cfg(test)]
 mod tests;
 mod volumes;
+mod wanted;
 
 pub use choice::{Choice, last_change};
 pub use plan::{Action, Note, Plan, Step, Undo};

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use crate::api::{Api, Error, Request, Resource};
 use crate::change::{CLAIMS, Key, is_alive, meta};
 use crate::kinds;
-use crate::target::{Goal, Wanted};
+use crate::wanted::{Goal, Wanted};
 
 /// The UIDs of the objects without which the cluster deletes this one.
 pub fn uids(object: &Value) -> impl Iterator<Item = &str> {

@@ -9,8 +9,9 @@ use crate::api::{Api, Error, Resource};
 use crate::change::{CLAIMS, Change, Key, NAMESPACES, STATEFUL_SETS, VOLUMES, is_alive, is_terminating, meta, quoted};
 use crate::choice::Choice;
 use crate::log::Log;
-use crate::target::{self, Goal, Target, Wanted};
+use crate::target::{self, Target};
 use crate::volumes::{self, Next};
+use crate::wanted::{Goal, Wanted};
 use crate::{diff, finalizers, kinds, managers, owners, status};
 
 /// With more chosen changes, whole namespaces are read: each scope costs a request for every plan.
