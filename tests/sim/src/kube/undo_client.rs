@@ -1,4 +1,4 @@
-//! The cluster as the undo that ships reaches it in a world: each request goes to a random member, and fails as that member does.
+//! The cluster as the undo that ships reaches it in a world: requests go to one random member until one fails, as with the real client.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -38,6 +38,7 @@ pub const RESOURCES: [(&str, &str, &str); 5] = [
 pub struct UndoClient {
     cluster: Arc<Cluster>,
     rng: Mutex<Rng>,
+    connection: Mutex<Option<Arc<dyn Store>>>,
     /// The program's name in the history.
     program: &'static str,
 }
@@ -103,7 +104,7 @@ fn changes(reader: &mut HistoryReader<'_>, namespace: &str, since: u64) -> Resul
 impl UndoClient {
     /// A client under a program's name.
     pub fn new(cluster: Arc<Cluster>, rng: Rng, program: &'static str) -> Self {
-        Self { cluster, rng: Mutex::new(rng), program }
+        Self { cluster, rng: Mutex::new(rng), connection: Mutex::default(), program }
     }
 
     fn draw<T>(&self, draw: impl FnOnce(&mut Rng) -> T) -> T {
@@ -111,7 +112,19 @@ impl UndoClient {
     }
 
     fn member(&self) -> Result<Arc<dyn Store>, Error> {
-        self.draw(|rng| self.cluster.pick(rng)).ok_or_else(|| unanswered("no member serves"))
+        let mut connection = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
+        if connection.is_none() {
+            *connection = self.draw(|rng| self.cluster.pick(rng));
+        }
+        connection.clone().ok_or_else(|| unanswered("no member serves"))
+    }
+
+    async fn leaving_on_failure<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        let answer = request.await;
+        if answer.as_ref().is_err_and(|error| ![404, 409].contains(&error.code)) {
+            *self.connection.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        }
+        answer
     }
 
     fn deadline(&self) -> Instant {
@@ -160,7 +173,7 @@ impl UndoClient {
 
 impl Api for UndoClient {
     fn send<'a>(&'a self, path: &'a str, request: Request<'a>) -> BoxFuture<'a, Result<Value, Error>> {
-        Box::pin(self.serve(path, request))
+        Box::pin(self.leaving_on_failure(Box::pin(self.serve(path, request))))
     }
 
     fn changes_since<'a>(
@@ -169,7 +182,7 @@ impl Api for UndoClient {
         _user: &'a str,
         revision: u64,
     ) -> BoxFuture<'a, Result<Changes, Error>> {
-        Box::pin(async move {
+        Box::pin(self.leaving_on_failure(async move {
             let store = self.member()?;
             let live = store.read(ReadLevel::Linearizable, self.deadline()).await.map_err(unanswered)?;
             let mut found = Ok(Vec::new());
@@ -178,7 +191,7 @@ impl Api for UndoClient {
                 found = changes(&mut reader, key.home(), revision);
             });
             Ok((found.map_err(unanswered)?, live.revision()))
-        })
+        }))
     }
 
     fn resources(&self) -> BoxFuture<'_, Result<Vec<Resource>, Error>> {
