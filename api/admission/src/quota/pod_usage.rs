@@ -24,6 +24,10 @@ pub(super) fn counts(name: &str) -> bool {
 /// When a deleted pod stops counting although its node has not confirmed the end, so that a lost node blocks no replacement.
 pub fn abandoned_at_us(pod: &Value) -> Option<i64> {
     let metadata = Pod::of(pod).metadata();
+    // Its removal follows at once, and waits for no node. It counts until then, so that the quota stays exact.
+    if metadata.deletion_grace_period_seconds() == Some(0) && metadata.finalizers().is_empty() {
+        return None;
+    }
     let grace_us = metadata.deletion_grace_period_seconds().unwrap_or(0).saturating_mul(1_000_000);
     Some(metadata.deletion_timestamp().us()?.saturating_add(grace_us))
 }

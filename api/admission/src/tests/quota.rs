@@ -35,6 +35,12 @@ fn objects_use_resources_by_their_kind() {
         ("pods", finished.clone(), "pods", "0"),
         ("pods", finished, "count/pods", "1"),
         ("pods", json!({"metadata": {"deletionTimestamp": "1969-01-01T00:00:00Z"}}), "pods", "0"),
+        (
+            "pods",
+            json!({"metadata": {"deletionTimestamp": "1969-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0}}),
+            "pods",
+            "1",
+        ),
         ("services", json!({"spec": {"type": "LoadBalancer", "ports": [{}, {}]}}), "services.nodeports", "2"),
         ("persistentvolumeclaims", claim.clone(), "a.storageclass.storage.k8s.io/requests.storage", "1Gi"),
         ("persistentvolumeclaims", claim, "b.storageclass.storage.k8s.io/requests.storage", "0"),
