@@ -119,6 +119,11 @@ impl Drop for Sleep {
     }
 }
 
+/// The error of the wall clock for the task that runs now.
+pub fn skew_us() -> i64 {
+    SKEW_US.get()
+}
+
 /// Sets the error of the wall clock for the task that runs now.
 pub fn set_skew_us(skew_us: i64) {
     SKEW_US.set(skew_us);

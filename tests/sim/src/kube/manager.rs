@@ -1,6 +1,7 @@
 //! The manager that ships, with its controllers and its scheduler, on a simulated member.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use raft_state::store::{BoxFuture, Store};
@@ -18,6 +19,8 @@ pub struct WorldRuntime {
     pub process: ProcessId,
     /// The world's time and tasks.
     pub cluster: Arc<Cluster>,
+    /// Whether its wall clock has been wrong. The check at rest looks ahead, and needs both clocks to advance together.
+    pub has_clock_jumped: AtomicBool,
 }
 
 impl Runtime for WorldRuntime {
@@ -30,6 +33,7 @@ impl Runtime for WorldRuntime {
     }
 
     fn now_us(&self) -> i64 {
+        self.has_clock_jumped.fetch_or(clock::skew_us() != 0, Ordering::Relaxed);
         clock::wall_us()
     }
 
@@ -38,6 +42,9 @@ impl Runtime for WorldRuntime {
     }
 
     fn check_at_rest(&self, find: &dyn Fn() -> Vec<MissedWork>) {
+        if clock::skew_us() != 0 || self.has_clock_jumped.load(Ordering::Relaxed) {
+            return;
+        }
         if let Some(work) = find().first() {
             let text = format!("at {} us: {work:?}", self.cluster.clock.now_us());
             self.cluster.with_history(|history| {

@@ -192,7 +192,8 @@ impl World {
         self.monitor.loaded(process.id, process.applied(), &process.state().snapshot());
         self.cluster.add(id, process.store.clone());
         if self.has_managers {
-            let runtime = WorldRuntime { process: process.id, cluster: self.cluster.clone() };
+            let runtime =
+                WorldRuntime { process: process.id, cluster: self.cluster.clone(), has_clock_jumped: false.into() };
             manager::start(process.store.clone(), process.store.boot, Arc::new(runtime));
         }
         let starts = machine.starts;
