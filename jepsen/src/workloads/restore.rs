@@ -1,0 +1,145 @@
+//! Point-in-time restores: a client changes Secrets and lists them, and then restores the continuous backup to some of those lists.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use futures::FutureExt;
+use rand::Rng;
+use rand::seq::IndexedRandom;
+use serde_json::{Value, json};
+
+use super::workload::Workload;
+use crate::common::history::{Call, End};
+use crate::round::kubernetes::{Answer, Session};
+use crate::round::{NAMESPACE, Round};
+
+/// Few, so that most writes replace or delete one.
+const OBJECTS: u32 = 8;
+/// Restores in a round, each of which starts a master.
+const RESTORES: usize = 8;
+/// How long a change may take to reach the backup.
+const LAG_LIMIT: Duration = Duration::from_secs(10);
+/// How long a restore and the start of its master may take.
+const COMMAND_LIMIT: Duration = Duration::from_secs(60);
+
+/// The workload.
+pub static WORKLOAD: Workload = Workload {
+    name: "restore",
+    text: "Secrets created, changed and deleted; the continuous backup restored to the revisions and times of earlier lists",
+    clients: 1,
+    nodes: 0,
+    uses_etcd: false,
+    run: |round, _| run(round).boxed(),
+    finish: Some(|round, _| finish(round).boxed()),
+};
+
+fn collection() -> String {
+    format!("/api/v1/namespaces/{NAMESPACE}/secrets")
+}
+
+/// The uid and the data of each Secret of a list. A restore changes the revisions.
+fn content(list: &Value) -> Value {
+    let items = list["items"].as_array().into_iter().flatten();
+    let named = items.filter_map(|it| Some((it["metadata"]["name"].as_str()?, [&it["metadata"]["uid"], &it["data"]])));
+    json!(named.filter(|(name, _)| name.starts_with("restore-")).collect::<BTreeMap<_, _>>())
+}
+
+fn call(round: &Round, f: &'static str, master: usize, input: Value) -> Call {
+    Call { process: round.recorder.process(), workload: "restore", f, key: String::new(), input, master }
+}
+
+async fn run(round: Arc<Round>) -> Result<()> {
+    let mut random = round.random("restore");
+    let mut session = Session::new(round.clone());
+    while !round.is_over() {
+        let master = random.random_range(0..round.cluster.masters());
+        let name = format!("restore-{}", random.random_range(0..OBJECTS));
+        let path = format!("{}/{name}", collection());
+        let secret = json!({"metadata": {"name": name}, "stringData": {"v": random.random::<u64>().to_string()}});
+        // Whatever becomes of a write, the lists say what is true.
+        match random.random_range(0..5) {
+            0 => session.delete(master, &path, &Value::Null).await,
+            1 | 2 => session.post(master, &collection(), &secret).await,
+            _ => session.merge(master, &path, &secret).await,
+        };
+        let ticket = round.recorder.invoke(call(&round, "list", master, Value::Null));
+        let answer = session.get(master, &collection()).await;
+        let end = answer.end_of_read(|list| json!({"position": revision(&list), "content": content(&list)}));
+        round.recorder.complete(ticket, end);
+        let pause = random.random_range(0..80);
+        round.pause(Duration::from_millis(pause)).await;
+    }
+    Ok(())
+}
+
+fn revision(object: &Value) -> Option<u64> {
+    object["metadata"]["resourceVersion"].as_str()?.parse().ok()
+}
+
+async fn finish(round: Arc<Round>) -> Result<()> {
+    // Containers keep their backups in a volume.
+    if round.cluster.site().containers().is_some() {
+        return Ok(());
+    }
+    let mut session = Session::new(round.clone());
+    let last = session.post(0, &collection(), &json!({"metadata": {"name": "last"}})).await;
+    let Answer::Done(last) = last else { return Ok(()) };
+    let written = Instant::now();
+    let mut tick = tokio::time::interval(Duration::from_millis(100));
+    while written.elapsed() < LAG_LIMIT && backed_up_revision(&round) < revision(&last) {
+        tick.tick().await;
+    }
+    let mut lists = round.recorder.ops();
+    // Earlier ones may be from before the first base backup.
+    lists.retain(|op| op.workload == "restore" && op.result().is_some() && op.invoked > LAG_LIMIT);
+    let chosen: Vec<_> = lists.choose_multiple(&mut round.random("restores"), RESTORES).collect();
+    for (number, list) in chosen.into_iter().enumerate() {
+        let seen = list.result().context("a list without a result")?;
+        if number % 2 == 0 {
+            restore(&round, "at-revision", seen["position"].clone(), Some(seen["position"].to_string())).await;
+        } else {
+            let time = jiff::Timestamp::now() - (round.recorder.now() - list.invoked);
+            restore(&round, "at-time", json!(list.invoked.as_secs_f64()), Some(time.to_string())).await;
+        }
+    }
+    restore(&round, "latest", json!(revision(&last)), None).await;
+    Ok(())
+}
+
+/// By the names of segments: `TIMELINE-REVISION-TIME-AFTER.changes`.
+fn backed_up_revision(round: &Round) -> Option<u64> {
+    let files = std::fs::read_dir(round.cluster.folder().join("backups/continuous/changes")).ok()?.flatten();
+    files.filter_map(|it| it.file_name().to_str()?.strip_suffix(".changes")?.rsplit('-').nth(2)?.parse().ok()).max()
+}
+
+async fn restore(round: &Round, f: &'static str, input: Value, at: Option<String>) {
+    let ticket = round.recorder.invoke(call(round, f, 0, input));
+    let folder = round.cluster.folder().to_owned();
+    let restoring = async {
+        let (cluster, summary) = tokio::task::spawn_blocking(move || {
+            let mut summary = Value::Null;
+            let cluster = tests_e2e::Cluster::from(1, 0, |dir, port| {
+                let mut command = Command::new(tests_e2e::cluster::binary());
+                command
+                    .args(["snapshot", "restore", "--masters=1", "--nodes=0", "--output=json"])
+                    .arg(folder.join("backups"));
+                command.arg("--recovery-key").arg(folder.join("authority")).arg("--dir").arg(dir);
+                let output =
+                    command.arg(format!("--base-port={port}")).args(at.map(|at| format!("--at={at}"))).output()?;
+                summary = serde_json::from_slice(&output.stdout).context(String::from_utf8(output.stderr)?)?;
+                Ok(())
+            })?;
+            anyhow::Ok((cluster, summary))
+        })
+        .await??;
+        let list = cluster.client(0).await?.get(&collection()).await?.success()?;
+        anyhow::Ok(
+            json!({"position": summary["fromRevision"], "warnings": summary["warnings"], "content": content(&list)}),
+        )
+    };
+    let restored = tokio::time::timeout(COMMAND_LIMIT, restoring).await.map_err(Into::into).flatten();
+    round.recorder.complete(ticket, restored.map_or_else(|why| End::Fail(format!("{why:#}")), End::Ok));
+}
