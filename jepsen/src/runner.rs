@@ -134,7 +134,9 @@ pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
 
 fn environment(plan: &RoundPlan) -> Vec<(String, String)> {
     let small = SMALL_LOGS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    small.chain(plan.environment.iter().cloned()).collect()
+    let restores = plan.site.containers().is_none() && plan.workloads.iter().any(|workload| workload.name == "restore");
+    let backups = restores.then(|| ("TRIREME_BACKUP_TO".to_owned(), "backups".to_owned()));
+    small.chain(backups).chain(plan.environment.iter().cloned()).collect()
 }
 
 /// Creates the workloads' namespace, and returns its revision.

@@ -14,6 +14,7 @@ mod nodes;
 mod orders;
 mod quotas;
 mod replicas;
+mod restores;
 mod revisions;
 pub mod serializable;
 mod set;
@@ -42,6 +43,7 @@ pub static ALL: &[&Checker] = &[
     &revisions::CHECKER,
     &replicas::CHECKER,
     &backups::CHECKER,
+    &restores::CHECKER,
     &orders::CHECKER,
     &availability::CHECKER,
     &alive::CHECKER,

@@ -258,6 +258,9 @@ impl Cluster {
             command.arg(format!("--etcd-listen=https://{}", self.site.etcd(index)));
         }
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
+        if let Some((name, directory)) = self.environment.iter().find(|(name, _)| name == "TRIREME_BACKUP_TO") {
+            command.env(name, self.folder().join(directory));
+        }
         if let Some(library) = &self.clocks {
             clock::follow(&mut command, library, &self.clock(index));
         }

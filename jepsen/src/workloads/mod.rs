@@ -15,6 +15,7 @@ mod objects;
 pub mod quota;
 mod rbac;
 mod register;
+mod restore;
 mod set;
 mod toggle;
 mod undo;
@@ -41,12 +42,13 @@ pub static ALL: &[&Workload] = &[
     &bank::WORKLOAD,
     &lease::WORKLOAD,
     &lock::WORKLOAD,
+    &restore::WORKLOAD,
     &history::WORKLOAD,
     &undo::WORKLOAD,
 ];
 
 /// The workloads that `--sample` leaves out, with their planted bugs.
-pub const BEYOND_SAMPLE: [&str; 3] = ["counter", "history", "undo"];
+pub const BEYOND_SAMPLE: [&str; 4] = ["counter", "history", "restore", "undo"];
 
 /// Finds a workload by its name.
 pub fn find(name: &str) -> Option<&'static Workload> {
