@@ -26,6 +26,8 @@ use crate::{Api, Status, custom, subresources};
 /// A longer refusal is recorded by its code and reason alone, so that it does not take the room of many ids.
 const REFUSAL_BYTES_MAX: usize = 1024;
 
+const IGNORED: &str = "Idempotency-Key is ignored until all masters are upgraded";
+
 /// What a write is about, beside its context.
 pub(crate) struct Route<'a> {
     pub(crate) verb: &'static str,
@@ -51,11 +53,12 @@ pub(crate) async fn serve(
     let method = request.method().clone();
     let line = format!("{method} {}?{}", request.uri().path(), parameters.collect::<Vec<_>>().join("&"));
     let headers = request.headers().clone();
+    let is_required = request.extensions().get::<request_id::Required>().is_some();
     let body = RequestBody::read(request).await?;
     let content = [line.as_bytes(), body.content_type.as_bytes(), &body.bytes[..]];
     let id = request_id::parse(&headers, &context.identity, &content)?;
     let mut write = Write { api, context, route, method, query, body, id };
-    warning::add_kind_warning(write.run_once().await, &write.context)
+    warning::add_kind_warning(write.run_once(is_required).await, &write.context)
 }
 
 struct Write<'a> {
@@ -69,14 +72,21 @@ struct Write<'a> {
 }
 
 impl Write<'_> {
-    async fn run_once(&mut self) -> Result<Response, Status> {
+    async fn run_once(&mut self, is_required: bool) -> Result<Response, Status> {
         let is_dry_delete = self.method == Method::DELETE && DeleteOptions::read(&self.body, &self.query)?.dry_run;
         if self.context.dry_run || is_dry_delete || self.route.subresource == "token" {
             // These store nothing.
             return self.run().await;
         }
         let store = &*self.api.store;
-        request_id::check_support(store, &*self.api.config.feature_level).await?;
+        if let Err(refusal) = request_id::check_support(store, &*self.api.config.feature_level).await {
+            if is_required {
+                return Err(refusal);
+            }
+            let mut response = self.run().await?;
+            warning::write(response.headers_mut(), &[IGNORED.to_owned()]);
+            return Ok(response);
+        }
         if self.route.verb == "deletecollection" {
             return self.delete_collection().await;
         }

@@ -17,6 +17,11 @@ pub static HEADER: HeaderName = HeaderName::from_static("idempotency-key");
 /// The header of a response that repeats an earlier outcome.
 pub const REPLAYED: &str = "idempotent-replayed";
 
+/// A request extension: the request is refused if the cluster cannot honor its id. Otherwise it is served with a warning, because
+/// HTTP clients that send the header to every server must work through an upgrade.
+#[derive(Clone, Copy)]
+pub struct Required;
+
 /// The longest id. A UUID has 36 characters.
 const ID_BYTES_MAX: usize = 255;
 /// A new cluster learns its feature level with its first consistency check, within about a second.

@@ -262,3 +262,14 @@ async fn the_same_text_applied_again_is_no_write() {
         assert_eq!(server.patch(&path, "application/apply-patch+yaml", &config).await.ok(), aged);
     }
 }
+
+#[tokio::test]
+async fn request_id_is_ignored_with_a_warning_during_an_upgrade() {
+    let first = Server::new().await;
+    let server = first.member(first.store.clone(), |config| config.feature_level = std::sync::Arc::new(|| 9)).await;
+    let headers = [("content-type", "application/json"), ("idempotency-key", "one")];
+    let body = json!({"metadata": {"name": "a"}}).to_string();
+    let answer = server.send(http::Method::POST, "/api/v1/namespaces/default/configmaps", &headers, body).await;
+    assert_eq!(answer.ok()["metadata"]["name"], "a");
+    assert!(answer.headers["warning"].to_str().unwrap().contains("Idempotency-Key is ignored"));
+}

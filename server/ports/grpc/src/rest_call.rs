@@ -53,6 +53,7 @@ impl RestCall {
             headers.remove(name);
         }
         extensions.remove::<api_rest::LongQuery>();
+        extensions.insert(api_rest::request_id::Required);
         (
             Self {
                 headers,
