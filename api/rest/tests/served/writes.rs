@@ -269,7 +269,7 @@ async fn request_id_is_ignored_with_a_warning_during_an_upgrade() {
     let server = first.member(first.store.clone(), |config| config.feature_level = std::sync::Arc::new(|| 9)).await;
     let headers = [("content-type", "application/json"), ("idempotency-key", "one")];
     let body = json!({"metadata": {"name": "a"}}).to_string();
-    let answer = server.send(http::Method::POST, "/api/v1/namespaces/default/configmaps", &headers, body).await;
+    let answer = server.send(Method::POST, "/api/v1/namespaces/default/configmaps", &headers, body).await;
     assert_eq!(answer.ok()["metadata"]["name"], "a");
     assert!(answer.headers["warning"].to_str().unwrap().contains("Idempotency-Key is ignored"));
 }

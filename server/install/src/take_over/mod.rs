@@ -34,9 +34,7 @@ use self::plan::Plan;
 use self::static_pod::{PARKED, StaticPod};
 use crate::args::Args;
 use crate::inheritance::Inheritance;
-use crate::layout::{
-    BACKUPS, BINARY, ETC, Installation, KUBECTL_PLUGIN, MANIFESTS, SERVER_SETTINGS, TLS, UPGRADE_KEY, USER,
-};
+use crate::layout::{BACKUPS, BINARY, ETC, Installation, KUBECTL_PLUGIN, MANIFESTS, SERVER_SETTINGS, TLS, USER};
 use crate::steps::{Steps, output, own_program, wait_until};
 use crate::{master, private_master, settings, units, upgrade};
 
@@ -290,7 +288,7 @@ async fn finish(steps: &Steps, args: &Args) -> Result<()> {
     steps.save(&installation)?;
     fs::remove_file(UNFINISHED)?;
     say!("\nTrireme serves at {api}. Kubeconfigs and tokens stay good, and the old manifests are in {PARKED}.");
-    say!("Keep copies of {TLS}/secrets.key and {UPGRADE_KEY} on another machine.");
+    say!("Keep what `trireme snapshot recovery-key` prints on another machine.");
     if inheritance.transaction.is_some() {
         say!("The other control-plane machines join as masters. `trireme cluster status` shows who votes.");
         return Ok(());
