@@ -70,6 +70,7 @@ async fn job_deletion_orphans_pods_unless_it_has_a_policy() {
 async fn a_pod_that_goes_at_once_is_seen_terminating() {
     const PODS: &str = "/api/v1/namespaces/default/pods";
     let server = Server::new().await;
+    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await.ok();
     let mut watch = server.watch(&format!("{PODS}?watch=1")).await;
     for (node, options) in [("", json!({})), ("n1", json!({"gracePeriodSeconds": 0}))] {
         let spec = json!({"nodeName": node, "containers": [{"name": "c", "image": "i"}]});

@@ -79,7 +79,7 @@ async fn a_watch_is_framed_by_length() {
     let mut body = response.into_body();
     let mut bytes = Vec::new();
     let mut events = Vec::new();
-    while events.len() < 3 {
+    while events.len() < 4 {
         if events.len() == 2 && bytes.is_empty() {
             server.delete(&format!("{PODS}/a"), &json!({"gracePeriodSeconds": 0})).await.ok();
         }
@@ -99,6 +99,6 @@ async fn a_watch_is_framed_by_length() {
         .iter()
         .map(|(name, object)| (name.as_str(), object["metadata"]["name"].as_str().unwrap_or_default()))
         .collect();
-    assert_eq!(seen, [("ADDED", "a"), ("BOOKMARK", ""), ("DELETED", "a")]);
+    assert_eq!(seen, [("ADDED", "a"), ("BOOKMARK", ""), ("MODIFIED", "a"), ("DELETED", "a")]);
     assert_eq!(events[1].1["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
 }
