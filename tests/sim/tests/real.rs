@@ -1,20 +1,18 @@
 //! Real worlds: without findings, and the same in every run.
-#![allow(clippy::print_stdout, reason = "how many worlds a machine ran is the point of the run")]
+#![allow(clippy::print_stdout, reason = "the totals show what the worlds did")]
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use tests_sim::overrides::PlanOverrides;
 use tests_sim::sweep::Sweep;
 use tests_sim::sweep::world_kind::WorldKind;
 
-/// So many worlds, or as many as begin within this time.
-const WORLDS: u64 = 250;
+/// The same worlds on every machine, however fast it is.
+const WORLDS: u64 = 30;
 /// Worlds with each script.
-const SCRIPTED: u64 = 50;
+const SCRIPTED: u64 = 15;
 /// Worlds under lasting conditions: always the same few, for each is long.
 const LASTING: u64 = 8;
-const FOR: Duration = Duration::from_secs(20);
 
 fn real() -> WorldKind<'static> {
     WorldKind::Real(Path::new(env!("CARGO_BIN_EXE_sim")))
@@ -23,15 +21,15 @@ fn real() -> WorldKind<'static> {
 #[test]
 fn real_worlds_have_no_findings() {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let (kind, until) = (real(), Some(Instant::now() + FOR));
     let overrides = &PlanOverrides::default();
-    let sweep = Sweep { kind, from: 1, seeds: WORLDS, until, threads, bug: None, overrides, progress: None };
+    let sweep =
+        Sweep { kind: real(), from: 1, seeds: WORLDS, until: None, threads, bug: None, overrides, progress: None };
     let result = sweep.run();
     println!("{} worlds, {} writes, {} reads", result.worlds, result.totals.writes, result.totals.reads);
     assert_eq!(result.failed, None, "replay it: ./x sim --shipped SEED");
     // Worlds in which nothing happens prove nothing.
     let (worlds, totals) = (result.worlds, result.totals);
-    assert!(worlds > 10 && totals.writes > worlds * 20 && totals.reads > worlds * 5);
+    assert!(worlds == WORLDS && totals.writes > worlds * 20 && totals.reads > worlds * 5);
 }
 
 #[test]
@@ -60,13 +58,13 @@ fn real_worlds_make_progress_under_lasting_conditions() {
 
 fn survive(script: &str) {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let (kind, until) = (real(), Some(Instant::now() + FOR));
     let overrides = &PlanOverrides { script: Some(script.to_owned()), ..PlanOverrides::default() };
-    let sweep = Sweep { kind, from: 1, seeds: SCRIPTED, until, threads, bug: None, overrides, progress: None };
+    let sweep =
+        Sweep { kind: real(), from: 1, seeds: SCRIPTED, until: None, threads, bug: None, overrides, progress: None };
     let result = sweep.run();
     println!("{} worlds, {} writes", result.worlds, result.totals.writes);
     assert_eq!(result.failed, None, "replay it: ./x sim --shipped --script {script} SEED");
-    assert!(result.worlds > 5 && result.totals.writes > result.worlds * 20);
+    assert!(result.worlds == SCRIPTED && result.totals.writes > result.worlds * 20);
 }
 
 #[test]
