@@ -16,7 +16,7 @@ use raft_state::Snapshot;
 
 use crate::aggregation::RemoteDocument;
 use crate::request::header::text;
-use crate::{Api, Status, response};
+use crate::{Api, GIT_VERSION, Status, response};
 
 /// The document at a path; `None` where there is none.
 pub(crate) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMap) -> Result<Option<Response>, Status> {
@@ -67,9 +67,6 @@ fn paths(groups: &[catalog::Group]) -> Value {
     let paths: std::collections::BTreeSet<String> = of_groups.chain(fixed.map(str::to_owned)).collect();
     json!({"paths": paths})
 }
-
-/// The version of Kubernetes that this server reports.
-pub const GIT_VERSION: &str = concat!("v1.37.0+trireme-", env!("CARGO_PKG_VERSION"));
 
 fn version() -> Value {
     json!({

@@ -3,6 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use api_kinds::api_registration::API_SERVICE;
+use api_types::apiregistration::APIService;
+use api_types::{ConditionStatus, View};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::TypedMetric;
@@ -10,7 +13,6 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use raft_state::Snapshot;
 use raft_state::store::Store;
 
-use crate::aggregation::remote_apis;
 use crate::flow_control::configuration::{Configuration, FlowControl};
 use crate::flow_control::flow_schema::FlowSchema;
 use crate::flow_control::queue_set::Rejection;
@@ -53,9 +55,13 @@ fn objects(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> fmt::Res
 }
 
 fn aggregated_apis(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> fmt::Result {
-    let stored = remote_apis(snapshot).into_iter().filter(|api| !api.is_builtin_metrics());
-    let apis: Vec<_> = stored.map(|api| (format!("{}.{}", api.version, api.group), api.is_available())).collect();
-    let series = apis.iter().map(|(name, is_up)| (vec![("name", name.as_str())], gauge(usize::from(!is_up))));
+    let prefix = API_SERVICE.key_prefix();
+    let stored = snapshot.range(prefix.as_bytes(), None).filter_map(|entry| api_json::from_slice(&entry.value()).ok());
+    let apis: Vec<_> = stored.map(APIService::from_json).filter(|api| api.spec().service().is_present()).collect();
+    let series = apis.iter().map(|api| {
+        let available = api.status().conditions().condition("Available").and_then(|condition| condition.status());
+        (vec![("name", api.metadata().name())], gauge(usize::from(available != Some(ConditionStatus::True))))
+    });
     family(encoder, "aggregator_unavailable_apiservice", "Whether an aggregated API is unavailable", series)
 }
 
