@@ -129,8 +129,9 @@ async fn a_master_with_a_revoked_certificate_is_sent_nothing() -> Result<()> {
     })
     .await?;
     let late = format!("{CONFIG_MAPS}/late");
-    cluster.client(0).await?.post(CONFIG_MAPS, &json!({"metadata": {"name": "late"}})).await?.ok()?;
-    let revision = cluster.standing(0).await?["revision"].as_u64();
+    let created =
+        cluster.client(0).await?.post(CONFIG_MAPS, &json!({"metadata": {"name": "late"}})).await?.success()?;
+    let revision = created["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok());
     assert!(cluster.standing(2).await?["revision"].as_u64() < revision);
     trireme(&cluster, "certs issue --authority=pki --admin=unused --master=m3=m3/tls --renew")?;
     eventually("m3 catches up", async || Ok(code(&cluster, 2, "admin", &late).await? == 200)).await?;
