@@ -73,7 +73,7 @@ function key(event) {
     return;
   }
   const act = {
-    g: () => { going = true; setTimeout(() => { going = false; }, 900); },
+    g: () => { going = true; },
     "/": () => main.querySelector("input[type=search]")?.focus(),
     j: () => walk(1), k: () => walk(-1), ArrowDown: () => walk(1), ArrowUp: () => walk(-1),
     Enter: () => { const { href } = event.target.dataset; if (href) location.hash = href; },
