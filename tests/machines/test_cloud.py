@@ -52,7 +52,7 @@ class ProviderOutOfProcess(Case):
 
     def start_provider(self):
         """Runs it in a container of its own, which shares the router's network."""
-        shared = {"/app": EXAMPLE, "/proto": TREE / "server/cloud/proto", "/run/cloud": "/run/cloud",
+        shared = {"/app": EXAMPLE, "/proto": TREE / "server/control/cloud/proto", "/run/cloud": "/run/cloud",
                   "/instances.json": self.cluster.folder / "instances.json"}
         mounts = [{"destination": to, "source": str(source), "options": ["bind"]} for to, source in shared.items()]
         mounts += [{"destination": to, "type": kind, "source": kind} for to, kind in [("/proc", "proc"), ("/dev", "tmpfs")]]

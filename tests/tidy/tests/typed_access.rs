@@ -13,11 +13,11 @@ const TYPED: &[&str] = &[
     "api/rest/src/authorization",
     "api/rest/src/extension_controllers",
     "api/rest/src/subresources",
-    "server/cloud",
-    "server/controllers",
-    "server/manager",
+    "server/control/cloud",
+    "server/control/controllers",
+    "server/control/manager",
     "server/node",
-    "server/scheduler",
+    "server/control/scheduler",
 ];
 
 /// Files in them whose JSON is no built-in kind, each with what it is.

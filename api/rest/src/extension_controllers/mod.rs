@@ -1,6 +1,6 @@
 //! The controllers that kube-apiserver runs in itself, for the API's extension points.
 //!
-//! They need the dialer and the compiled schemas, and so cannot be pure plans in `server/controllers`. Like those they run on the
+//! They need the dialer and the compiled schemas, and so cannot be pure plans in `server/control/controllers`. Like those they run on the
 //! leader, fenced by its epoch. Each looks at all of its few objects whenever one of them changes.
 
 mod authentication_trust;

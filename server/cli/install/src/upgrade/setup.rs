@@ -55,7 +55,7 @@ pub async fn set_up(steps: &Steps, installation: &Installation) -> Result<()> {
         let owner = if installation.is_master { USER } else { "root" };
         steps.run(&["install", "--directory", "--mode=700", "--owner", owner, INBOX])?;
     }
-    let service = include_str!("../../../../deploy/systemd/trireme-upgrade.service");
+    let service = include_str!("../../../../../deploy/systemd/trireme-upgrade.service");
     if steps.write(&units::path(units::UPGRADE), service.as_bytes(), 0o644)? && units::is_active(units::UPGRADE_TRIGGER)
     {
         steps.run(&["systemctl", "daemon-reload"])?;

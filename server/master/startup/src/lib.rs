@@ -1,6 +1,6 @@
 //! The wiring of a master: its flags, the store, its ports, and the manager while it leads.
 //!
-//! This crate runs at the start and at the stop. What runs for every request is in `server/ports`.
+//! This crate runs at the start and at the stop. What runs for every request is in `server/master/ports`.
 
 mod access;
 mod admission;

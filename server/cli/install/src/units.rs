@@ -47,9 +47,9 @@ fn runs_a_replaced_binary(unit: &str) -> bool {
 /// Writes and enables a unit, and returns whether it has changed. `service` has further lines of its section `[Service]`.
 pub fn enable(steps: &Steps, unit: &str, service: &str) -> Result<bool> {
     let text = match unit {
-        MASTER => include_str!("../../../deploy/systemd/trireme-server.service"),
-        UPGRADE_TRIGGER => include_str!("../../../deploy/systemd/trireme-upgrade.path"),
-        _ => include_str!("../../../deploy/systemd/trireme-node.service"),
+        MASTER => include_str!("../../../../deploy/systemd/trireme-server.service"),
+        UPGRADE_TRIGGER => include_str!("../../../../deploy/systemd/trireme-upgrade.path"),
+        _ => include_str!("../../../../deploy/systemd/trireme-node.service"),
     };
     let mut has_changed = steps.write(&path(unit), text.as_bytes(), 0o644)?;
     if !service.is_empty() {
