@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs tests of Kubernetes' e2e suite, by name, against a cluster that is up. docs/CONFORMANCE.md has the options.
+# Runs tests of Kubernetes' e2e suite, by name, against a cluster that is up. docs/internals/conformance.md has the options.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 trireme=${TRIREME_BIN:-target/release/trireme}

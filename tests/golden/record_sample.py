@@ -28,7 +28,7 @@ DRAWN |= {"controller-uid", "batch.kubernetes.io/controller-uid"}
 # These keep the file small.
 ONE_IN = 4
 EDITS_BYTES_MAX = 250
-# Mutations that docs/COMPATIBILITY.md lists as answered differently.
+# Mutations that docs/reference/compatibility.md lists as answered differently.
 INTENDED = re.compile("nodePort|NodePort|schedulingGroup|stopSignal|1Ei")
 
 
