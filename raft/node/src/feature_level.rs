@@ -4,6 +4,7 @@
 //! announces it in each check, because leaders of earlier releases do not update the stored one. The lower of the two counts.
 
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 pub use raft_state::{FEATURE_LEVEL, Feature};
@@ -14,6 +15,8 @@ use crate::state::applied::AppliedState;
 use crate::state::proposal;
 
 const FIRST: u32 = Feature::Plain as u32;
+/// A new cluster stores its level after a report of each member and a commit: enough for slow disks and distant members.
+const FIRST_LEVEL_WAIT: Duration = Duration::from_secs(3);
 
 /// The feature levels of this member and of its cluster.
 #[derive(Debug)]
@@ -42,6 +45,16 @@ impl FeatureLevels {
     /// Whether all members can read this format.
     pub fn allow(&self, feature: Feature) -> bool {
         self.cluster().min(self.own) >= feature as u32
+    }
+
+    /// As [`Self::allow`], but first gives a new cluster some seconds to learn its level.
+    pub async fn allow_once_known(&self, feature: Feature) -> bool {
+        let mut applied = self.applied.clone();
+        if self.known().is_none() {
+            let stored = applied.wait_for(|applied| applied.feature_level.is_some());
+            let _ = tokio::time::timeout(FIRST_LEVEL_WAIT, stored).await;
+        }
+        self.allow(feature)
     }
 
     pub(crate) fn known(&self) -> Option<u32> {
@@ -105,6 +118,18 @@ mod tests {
             let levels = FeatureLevels::new(FEATURE_LEVEL, applied);
             levels.follow(announced, lowest_reported);
             assert_eq!(levels.cluster(), expected, "{stored:?}, {announced}, {lowest_reported}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_new_cluster_waits_for_its_level() {
+        for (level, expected) in [(FEATURE_LEVEL, true), (FIRST, false)] {
+            let (sender, applied) = watch::channel(AppliedState::default());
+            let levels = FeatureLevels::new(FEATURE_LEVEL, applied);
+            let mut allowed = std::pin::pin!(levels.allow_once_known(Feature::EtcdUsers));
+            assert!(futures::poll!(&mut allowed).is_pending());
+            sender.send_modify(|applied| applied.feature_level = Some(level));
+            assert_eq!(allowed.await, expected);
         }
     }
 

@@ -171,6 +171,7 @@ impl ConsistencyChecker {
         let mut reports = Reports::default();
         let mut answers = FuturesUnordered::new();
         let mut storing = FuturesUnordered::new();
+        let mut status = self.status.clone();
         loop {
             self.peers.stored_logs.update(stored_entries(&self.raft.metrics().borrow_watched()));
             let latest = self.responder.hash_history.latest();
@@ -184,6 +185,7 @@ impl ConsistencyChecker {
             }
             let mut pause = pin!(self.pause(index));
             loop {
+                let is_ready = status.borrow_and_update().ready;
                 let settings = self.update_settings(&reports);
                 if storing.is_empty() && !settings.is_empty() {
                     storing.push(self.store_settings(settings));
@@ -197,6 +199,8 @@ impl ConsistencyChecker {
                     biased;
                     () = &mut pause => break,
                     Some(()) = storing.next() => {}
+                    // Clients arrive as soon as the leader is ready, and some requests need the level.
+                    Ok(()) = status.changed(), if !is_ready => {}
                     Some((member, index, answer)) = answers.next() => self.record(&mut reports, member, index, answer),
                 }
             }

@@ -38,7 +38,7 @@ impl EtcdApi {
         }
         self.check_alarms(true, deadline).await?;
         let ttl = request.ttl.max(TTL_MIN_S);
-        if request.id < 0 && !self.member.is_upgraded() {
+        if request.id < 0 && !self.member.is_upgraded().await {
             return Err(Status::new(
                 Code::Unavailable,
                 "etcdserver: negative lease ids are taken once all members are of one release",

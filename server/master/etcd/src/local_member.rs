@@ -19,8 +19,8 @@ pub trait LocalMember: Send + Sync + 'static {
     fn move_leader(&self, to: u64, deadline: Instant) -> BoxFuture<'_, Result<(), Status>>;
 
     /// Whether all members' builds support what this one does: leases with negative ids, and authentication.
-    fn is_upgraded(&self) -> bool {
-        true
+    fn is_upgraded(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async { true })
     }
 
     /// Membership changes, if this member supports them.

@@ -132,8 +132,8 @@ impl LocalMember for EtcdMember {
         Box::pin(async move { self.node.transfer(to, deadline).await.map_err(|e| failed(&e, Status::TIMEOUT)) })
     }
 
-    fn is_upgraded(&self) -> bool {
-        self.node.levels().allow(Feature::EtcdUsers)
+    fn is_upgraded(&self) -> BoxFuture<'_, bool> {
+        Box::pin(self.node.levels().allow_once_known(Feature::EtcdUsers))
     }
 
     fn membership(&self) -> Option<&dyn Membership> {

@@ -70,7 +70,7 @@ impl EtcdApi {
     }
 
     async fn auth_enable(&self, deadline: Instant) -> Result<pb::AuthEnableResponse, Status> {
-        if !self.member.is_upgraded() {
+        if !self.member.is_upgraded().await {
             return Err(NOT_YET);
         }
         let header = self.change_users(deadline, |store| {

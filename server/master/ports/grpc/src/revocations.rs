@@ -38,7 +38,7 @@ pub(super) async fn revoke(node: &Node, request: &v1::RevokeRequest, until: Inst
     }
     node.propose(commands, until).await.map_err(|error| status::from_repeatable_propose_error(&error))?;
     let note = "a master may be down or of an earlier build: it refuses revoked certificates once it runs this build";
-    Ok(if node.levels().allow(Feature::Revocations) { String::new() } else { note.to_owned() })
+    Ok(if node.levels().allow_once_known(Feature::Revocations).await { String::new() } else { note.to_owned() })
 }
 
 /// The revocations that are in force.
