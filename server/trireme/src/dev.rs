@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use raft_node::{Autopilot, Compaction, Limits, NodeConfig, Scrub, Timing};
 use raft_state::store::{Member, MemberKind};
 use trireme_agent::simulated;
-use trireme_api_port::https_server;
+use trireme_https::https_server;
 use trireme_net::readiness;
 use trireme_pki::credentials::{CredentialFiles, MasterCredentials};
 use trireme_pki::keyring::Keyring;

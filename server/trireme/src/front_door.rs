@@ -22,7 +22,7 @@ pub struct Args {
     ca: std::path::PathBuf,
     /// Where its metrics are served, over mutual TLS.
     #[command(flatten)]
-    metrics: trireme_endpoints::metrics_port::Args,
+    metrics: trireme_metrics::port::Args,
 }
 
 /// Runs a front door as a process.

@@ -14,14 +14,16 @@ const SOLE_OWNERS: &[(&str, &[&str])] = &[
         &[
             "api-rest",
             "server-kubelet",
-            "trireme-api-port",
-            "trireme-endpoints",
             "trireme-envtest",
             "trireme-grpc",
+            "trireme-https",
             "trireme-manifests",
             "trireme-master",
+            "trireme-metrics",
+            "trireme-operations",
             "trireme-outbound",
             "trireme-ui",
+            "trireme-upgrade",
         ],
     ),
     // What makes keys or certificates: the CA, the signer of requests, the front proxy, joining masters and nodes, pods, and people.

@@ -156,7 +156,7 @@ fn paths(installation: &Installation, keeps_data: bool) -> Vec<PathBuf> {
         .iter()
         .flat_map(|it| [units::path(it), units::drop_ins(it)])
         .collect();
-    paths.push(trireme_endpoints::upgrade::DIRECTORY.into());
+    paths.push(trireme_upgrade::DIRECTORY.into());
     if fs::read_link(ROOT_KUBECONFIG).is_ok_and(|target| target == Path::new(kubeconfig::INSTALLED)) {
         paths.push(ROOT_KUBECONFIG.into());
     }

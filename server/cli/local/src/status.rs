@@ -41,8 +41,9 @@ pub async fn print(layout: &Layout) -> Result<()> {
 /// The role, term and revision of a master, by its report.
 async fn role(layout: &Layout, name: &str) -> Option<String> {
     let index = super::layout::index_of(name)?;
-    let body = trireme_endpoints::monitoring::report::fetch(layout.api(index), &layout.ca(), &layout.dir.join("admin"))
-        .await
-        .ok()?;
+    let body =
+        trireme_operations::monitoring::report::fetch(layout.api(index), &layout.ca(), &layout.dir.join("admin"))
+            .await
+            .ok()?;
     Some(format!("{}, term {}, revision {}", if body.leads { "leader" } else { "follower" }, body.term, body.revision))
 }

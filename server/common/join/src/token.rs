@@ -9,6 +9,7 @@ use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
+use trireme_pki::protocol::hex;
 
 /// Half of a SHA-256, in bytes: as long as the secret.
 const HALF: usize = 16;
@@ -73,10 +74,6 @@ pub(super) fn fingerprint(pem: &str) -> Result<String> {
     let all = CertificateDer::pem_slice_iter(pem.as_bytes()).map(|certificate| certificate.map(|der| der.to_vec()));
     let all = all.collect::<Result<Vec<_>, _>>().ok().filter(|all| !all.is_empty());
     Ok(hex(digest(&SHA256, &all.context("reading the authority's certificate")?.concat()).as_ref()))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
 impl FromStr for Token {

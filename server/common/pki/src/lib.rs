@@ -9,6 +9,7 @@ pub mod key_formats;
 pub mod keyring;
 pub mod kubeconfig;
 pub mod kubernetes_keys;
+pub mod protocol;
 pub mod public_keys;
 pub mod reload;
 pub mod renewal;

@@ -10,7 +10,7 @@ use api_duration::flag;
 use api_rest::access::{AccessOptions, ActiveAuthentication, Audit, AuditLog, RequestHeaders, ReviewWebhook};
 use clap::ArgAction::Set;
 use http::HeaderName;
-use trireme_api_port::client_authentication::ClientAuthorities;
+use trireme_https::client_authentication::ClientAuthorities;
 use trireme_pki::tls;
 use trireme_process::config_errors::ConfigErrors;
 

@@ -13,8 +13,8 @@ use raft_state::store::{self, BoxFuture, MemberKind};
 use server_etcd::metrics::MetricsPage;
 use server_etcd::{Code, EtcdApi, LocalMember, Membership, Settings, Status};
 use tokio::sync::watch;
-use trireme_endpoints::monitoring::report_memory_limit;
 use trireme_etcd_port::EtcdPort;
+use trireme_operations::monitoring::report_memory_limit;
 use trireme_process::{shutdown, systemd, units};
 
 use crate::exit::{self, ExitReason};

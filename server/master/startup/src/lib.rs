@@ -1,6 +1,6 @@
 //! The wiring of a master: its flags, the store, its ports, and the manager while it leads.
 //!
-//! This crate runs at the start and at the stop. What runs for every request is in `server/master/ports`.
+//! This crate runs at the start and at the stop. What runs for every request is in `server/common/https` and `server/master/ports`.
 
 mod access;
 mod admission;
@@ -41,12 +41,12 @@ use rustls::ServerConfig;
 use server_manager::selection::Selection;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
-use trireme_api_port::catch_up::CatchUpGate;
-use trireme_api_port::client_authentication::{ApiTls, ClientAuthorities, ServerTls};
-use trireme_api_port::{https_server, middleware};
-use trireme_endpoints::monitoring::{MasterStatus, report_memory_limit};
 use trireme_etcd_port::EtcdPort;
+use trireme_https::catch_up::CatchUpGate;
+use trireme_https::client_authentication::{ApiTls, ClientAuthorities, ServerTls};
+use trireme_https::{https_server, middleware};
 use trireme_join::check_members;
+use trireme_operations::monitoring::{MasterStatus, report_memory_limit};
 use trireme_outbound::NetworkDialer;
 use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::{CredentialFiles, MasterCredentials};
@@ -342,7 +342,7 @@ fn serve(
         let mut api = router::build(&node, parts, mode)?;
         let api_port = api_listener.local_addr()?.port();
         let virtual_address = duties.virtual_address.map(|address| (address, api_port).into());
-        api.router = api.router.merge(trireme_endpoints::master_discovery::virtual_address_router(virtual_address));
+        api.router = api.router.merge(trireme_operations::master_discovery::virtual_address_router(virtual_address));
         let api_tls = watch::Sender::new(api_tls(&ca.borrow(), &credentials.api, &access.authorities)?);
         let tls = api_tls.subscribe();
         let etcd_tls = etcd.as_ref().and_then(EtcdPort::tls_sender);

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use prometheus_client::registry::Registry;
-use trireme_endpoints::monitoring::ManagerMetrics;
-use trireme_endpoints::monitoring::report::{ManagerReport, QueueReport};
+use trireme_operations::monitoring::ManagerMetrics;
+use trireme_operations::monitoring::report::{ManagerReport, QueueReport};
 
 /// The counters of this master's manager.
 pub struct LocalManager(pub Arc<server_manager::Metrics>);

@@ -12,7 +12,7 @@ use raft_state::store::Store;
 use server_manager::TimerAge;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::timeout;
-use trireme_endpoints::monitoring::MasterStatus;
+use trireme_operations::monitoring::MasterStatus;
 
 const PATH: &str = "/trireme/timers";
 /// How long a request waits for the control loop. A leader on slow disks opens its epoch within this.

@@ -13,10 +13,10 @@ use futures::future::{BoxFuture, FutureExt};
 use raft_node::{Feature, Node};
 use raft_state::store::Store;
 use server_manager::selection::{self, Selection};
-use trireme_api_port::middleware;
 use trireme_backup::{BackupSource, BackupStatus};
-use trireme_endpoints::monitoring::{self, MasterStatus};
-use trireme_endpoints::{ca_rotation, master_discovery, node_renewal, reencryption, revocation_check, upgrade};
+use trireme_https::middleware;
+use trireme_operations::monitoring::{self, MasterStatus};
+use trireme_operations::{ca_rotation, master_discovery, node_renewal, reencryption, revocation_check};
 use trireme_outbound::{AgentTunnels, NetworkDialer};
 use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::MasterCredentials;
@@ -198,7 +198,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     };
     let node_monitor = controllers.includes(selection::NODE_LIFECYCLE).then(|| monitor.run(opened_tunnels).boxed());
     let router = router.merge(node_renewal::router(node.clone(), ca.clone()));
-    let router = upgrade::with_inbox(router.merge(ca_rotation::router(ca.clone(), tls_dir)));
+    let router = trireme_upgrade::with_inbox(router.merge(ca_rotation::router(ca.clone(), tls_dir)));
     let router =
         router.merge(tunnels.router()).merge(trireme_grpc::objects_router(api.clone())).merge(api.clone().router());
     let (timers, timers_route) = TimerTransfer::new(store.clone(), status.clone());

@@ -8,7 +8,7 @@ use api_kube::Client;
 use api_types::core::Node;
 use api_types::{View, typed};
 use tokio::sync::watch;
-use trireme_endpoints::ca_rotation::{self, CaStatus, NodeCredentials};
+use trireme_pki::protocol::{CA_PATH, CaStatus, NodeCredentials};
 use trireme_pki::{tls, write_public};
 
 /// Between two questions to a master: as often as the node renews its lease. A rotation waits a few of these.
@@ -56,7 +56,7 @@ impl CaFollower {
     }
 
     async fn follow(&self) -> Result<()> {
-        let status: CaStatus = api_json::from_value(self.client.get(ca_rotation::PATH).await?)?;
+        let status: CaStatus = api_json::from_value(self.client.get(CA_PATH).await?)?;
         if !status.is_rotated {
             return Ok(());
         }

@@ -13,9 +13,9 @@ use rcgen::{CertificateParams, KeyPair};
 use rustls::ServerConfig;
 use tokio::sync::watch;
 use tokio::time::sleep;
-use trireme_endpoints::node_renewal;
 use trireme_join::NodeToken;
 use trireme_pki::certificates::{CertificateInfo, entries};
+use trireme_pki::protocol::NODE_RENEWAL_PATH;
 use trireme_pki::{CertifiedKey, reload, tls, write_private};
 use trireme_process::clock::now_us;
 
@@ -238,7 +238,7 @@ async fn renew_expired(api: &[String], ca: &Path, stem: &Path) -> Result<()> {
     let expired = CertifiedKey::read(stem)?;
     let request = CertificateParams::default().serialize_request(&KeyPair::from_pem(&expired.key_pem)?)?.pem()?;
     let client = connect(api, ca_pem, expired.clone(), stem.parent().unwrap_or(stem))?;
-    let answer = client.create(node_renewal::PATH, &request.into()).await.context("renewing the expired one")?;
+    let answer = client.create(NODE_RENEWAL_PATH, &request.into()).await.context("renewing the expired one")?;
     CertifiedKey { cert_pem: api_json::from_value(answer)?, ..expired }.write(stem)
 }
 

@@ -51,7 +51,7 @@ pub struct Args {
     nodes: Vec<String>,
     /// Where its metrics are served.
     #[command(flatten)]
-    metrics: trireme_endpoints::metrics_port::Args,
+    metrics: trireme_metrics::port::Args,
     /// How simulated pods behave.
     #[command(flatten)]
     behaviour: simulated::Behaviour,

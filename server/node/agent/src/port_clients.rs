@@ -10,7 +10,7 @@ use raft_node::{Certificate, Guarded};
 use server_kubelet::PortClient;
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
-use trireme_endpoints::revocation_check::{self, RevocationCheck};
+use trireme_pki::protocol::{REVOCATION_CHECK_PATH, RevocationCheck};
 
 /// How long the first answer may take: longer than the client's attempts with every master.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
@@ -47,7 +47,7 @@ pub async fn identify(masters: Client, stream: TlsStream<TcpStream>) -> PortClie
 /// Whether a certificate is revoked. With a `known` answer it waits for another one, or for some time.
 async fn ask(masters: &Client, certificate: &Certificate, known: Option<bool>) -> Result<bool> {
     let check = api_json::to_value(&RevocationCheck { certificate: certificate.clone(), known })?;
-    match masters.create(revocation_check::PATH, &check).await {
+    match masters.create(REVOCATION_CHECK_PATH, &check).await {
         Ok(answer) => Ok(api_json::from_value(answer)?),
         // A master of an earlier build has no such path, and no revocations.
         Err(error) if matches!(error.code(), 403 | 404) => {

@@ -9,7 +9,7 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use server_node_metrics::{Counter, Histogram, Page, Source};
-use trireme_endpoints::monitoring::process_usage;
+use trireme_metrics::process;
 use trireme_pki::certificates::CertificateInfo;
 use trireme_process::clock::now_us;
 
@@ -38,7 +38,7 @@ pub fn count_request(method: &str, status: Option<u16>, time: Duration) {
 
 /// What the kubelet and kube-proxy both show of their process.
 pub fn write(page: &mut Page) {
-    let usage = process_usage();
+    let usage = process::usage();
     for (name, help, value) in usage.gauges() {
         page.gauge(name, help, &[], value);
     }

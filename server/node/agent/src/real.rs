@@ -41,7 +41,7 @@ pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::
     let tls = ServerTls {
         config: Arc::new(certificates).keep_fresh(&client, address)?,
         identify: Box::new(move |stream| Box::pin(super::port_clients::identify(masters.clone(), stream))),
-        routes: trireme_endpoints::upgrade::serve,
+        routes: trireme_upgrade::serve,
     };
     tokio::spawn(crate::registries::follow(client.clone(), name.clone(), flags.kubelet.root_dir.clone()));
     let mut power_failure = signal(SignalKind::from_raw(rustix::process::Signal::POWER.as_raw()))?;

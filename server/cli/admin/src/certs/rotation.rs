@@ -10,11 +10,11 @@ use anyhow::{Context, Result, bail, ensure};
 use api_kube::Client;
 use api_types::View;
 use api_types::core::Node;
-use trireme_endpoints::ca_rotation::{self, CaStatus, NodeCredentials};
-use trireme_endpoints::monitoring::cluster::{self, ClusterReport};
 use trireme_install::{Installation, TLS, administrator_access, wait_until};
+use trireme_operations::monitoring::cluster::{self, ClusterReport};
 use trireme_pki::CertificateAuthority;
 use trireme_pki::certificates::entries;
+use trireme_pki::protocol::{CA_PATH, CaStatus, NodeCredentials};
 use trireme_process::confirmation::Confirmation;
 use trireme_process::say;
 
@@ -103,7 +103,7 @@ impl<'a> Rotation<'a> {
         let (files, advice) =
             (api_json::to_value(ca.files())?, "the rotation has stopped; this command goes on from here");
         for (name, client) in &self.masters {
-            client.create(ca_rotation::PATH, &files).await.with_context(|| name.clone()).context(advice)?;
+            client.create(CA_PATH, &files).await.with_context(|| name.clone()).context(advice)?;
         }
         for (name, client) in &self.masters {
             let runs_with_them = async || {
@@ -148,5 +148,5 @@ impl<'a> Rotation<'a> {
 }
 
 async fn status(client: &Client) -> Result<CaStatus> {
-    Ok(api_json::from_value(client.get(ca_rotation::PATH).await?)?)
+    Ok(api_json::from_value(client.get(CA_PATH).await?)?)
 }

@@ -4,8 +4,8 @@ use anyhow::{Context, Result, ensure};
 use api_json::json;
 use api_kinds::time::rfc3339;
 use api_kube::{Client, Options};
-use trireme_endpoints::monitoring::cluster::{self, ClusterReport, MemberReport};
 use trireme_join::NodeToken;
+use trireme_operations::monitoring::cluster::{self, ClusterReport, MemberReport};
 use trireme_process::clock::now_us;
 use trireme_process::say;
 

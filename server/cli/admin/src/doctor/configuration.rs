@@ -10,8 +10,8 @@ use api_types::core::{ConfigMap, Node, Secret};
 use futures::StreamExt;
 use futures::future::join_all;
 use trireme_agent::registries::{Registries, SECRET};
-use trireme_endpoints::monitoring::cluster::ClusterReport;
-use trireme_endpoints::upgrade::{self, MachineStatus};
+use trireme_operations::monitoring::cluster::ClusterReport;
+use trireme_upgrade::MachineStatus;
 
 use super::access::{get, get_from};
 use super::findings::Findings;
@@ -76,13 +76,14 @@ pub async fn check_binaries(
     findings: &mut Findings,
 ) {
     let masters = cluster.members.iter().filter(|member| member.report.is_some());
-    let mut answers =
-        join_all(masters.map(async |it| (it.name.as_str(), get_from(&it.api_address, access, upgrade::PATH).await)))
-            .await;
+    let mut answers = join_all(
+        masters.map(async |it| (it.name.as_str(), get_from(&it.api_address, access, trireme_upgrade::PATH).await)),
+    )
+    .await;
     let ready = nodes.iter().map(Node::of).filter(|node| node.status().conditions().is_true("Ready"));
     let requests = ready.map(async |node| {
         let name = node.metadata().name();
-        (name, get(client, &format!("/api/v1/nodes/{name}/proxy{}", upgrade::PATH)).await)
+        (name, get(client, &format!("/api/v1/nodes/{name}/proxy{}", trireme_upgrade::PATH)).await)
     });
     answers.extend(futures::stream::iter(requests).buffered(REQUESTS_MAX).collect::<Vec<_>>().await);
 

@@ -2,7 +2,7 @@
 
 use api_kube::Options;
 use futures::future::join_all;
-use trireme_endpoints::monitoring::cluster::{self, ClusterReport};
+use trireme_operations::monitoring::cluster::{self, ClusterReport};
 use trireme_process::clock::now_us;
 
 use super::access::{connect, get_from};

@@ -17,8 +17,8 @@ use api_json::Value;
 use api_kinds::path::items;
 use api_kube::{Client, Error, Options};
 use futures::future::LocalBoxFuture;
-use trireme_endpoints::monitoring::cluster::{self, ClusterReport};
 use trireme_install::Installation;
+use trireme_operations::monitoring::cluster::{self, ClusterReport};
 use trireme_process::clock::now_us;
 use trireme_process::say;
 

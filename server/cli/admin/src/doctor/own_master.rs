@@ -6,8 +6,8 @@ use std::path::Path;
 use api_kube::Client;
 use api_types::View;
 use api_types::core::Namespace;
-use trireme_endpoints::monitoring::report::MasterReport;
 use trireme_install::{ETC, TLS};
+use trireme_operations::monitoring::report::MasterReport;
 use trireme_pki::keyring::Keyring;
 
 use super::access::get;

@@ -12,7 +12,7 @@ use crate::kubeconfig;
 use api_kube::Client;
 use futures::future::LocalBoxFuture;
 use screen::Screen;
-use trireme_endpoints::monitoring::cluster::{self, ClusterReport};
+use trireme_operations::monitoring::cluster::{self, ClusterReport};
 use trireme_process::say;
 
 /// `trireme top`

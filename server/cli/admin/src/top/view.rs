@@ -1,7 +1,7 @@
 //! Formats the cluster report as lines of text.
 
-use trireme_endpoints::monitoring::cluster::{ClusterReport, MemberReport};
-use trireme_endpoints::monitoring::report::MasterReport;
+use trireme_operations::monitoring::cluster::{ClusterReport, MemberReport};
+use trireme_operations::monitoring::report::MasterReport;
 
 use super::NodeCounts;
 
@@ -224,7 +224,7 @@ fn manager(leader: Option<&MasterReport>) -> Vec<Line> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use trireme_endpoints::monitoring::report::{ManagerReport, QueueReport};
+    use trireme_operations::monitoring::report::{ManagerReport, QueueReport};
 
     fn member(id: u64, report: Option<MasterReport>) -> MemberReport {
         MemberReport { id, name: format!("m{id}"), voter: true, report, ..MemberReport::default() }

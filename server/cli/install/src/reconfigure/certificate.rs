@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use api_kube::Client;
-use trireme_endpoints::monitoring::report::{self, MasterReport};
+use trireme_operations::monitoring::report::{self, MasterReport};
 use trireme_pki::certificates::CertificateInfo;
 use trireme_pki::renewal::{add_names, names_and_issuer};
 use trireme_pki::{CertifiedKey, Subject, VALIDITY, keep_copy, write_public};

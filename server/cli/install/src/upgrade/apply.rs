@@ -14,10 +14,10 @@ use api_json::Value;
 use api_kube::Client;
 use raft_node::FEATURE_LEVEL;
 use rustix::fs::OFlags;
-use trireme_endpoints::monitoring::report::{self, MasterReport};
-use trireme_endpoints::upgrade::{
-    self, BINARY_BYTES_MAX, CHUNK_BYTES, CONFIRMATION, MachineState, ORDER, Order, Phase, STATE, SignedOrder,
-    TRUSTED_KEYS, digest,
+use trireme_operations::monitoring::report::{self, MasterReport};
+use trireme_upgrade::{
+    BINARY_BYTES_MAX, CHUNK_BYTES, CONFIRMATION, MachineState, ORDER, Order, Phase, STATE, SignedOrder, TRUSTED_KEYS,
+    digest,
 };
 
 use crate::layout::{BINARY, Installation, LIB};
@@ -72,7 +72,7 @@ fn in_lib(name: &str) -> String {
 
 /// Checks the binary and puts it in place. The bytes that are checked are the bytes that are written.
 fn stage(steps: &Steps, order: &Order) -> Result<()> {
-    let binary = take(upgrade::BINARY, BINARY_BYTES_MAX)?;
+    let binary = take(trireme_upgrade::BINARY, BINARY_BYTES_MAX)?;
     ensure!(digest(&binary[..])? == order.digest, "the binary that has arrived is not the one in the order");
     // Beside the binary, for it is renamed.
     let candidate = format!("{BINARY}.new");

@@ -1,4 +1,4 @@
-//! `trireme upgrade`: a rolling upgrade of all machines of an installation. `trireme_endpoints::upgrade` has the protocol.
+//! `trireme upgrade`: a rolling upgrade of all machines of an installation. `trireme_upgrade` has the protocol.
 
 mod apply;
 mod rollout;

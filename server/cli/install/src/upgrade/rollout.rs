@@ -8,13 +8,11 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use api_kube::Client;
 use api_types::View;
 use api_types::core::Node;
-use trireme_endpoints::monitoring::cluster::{self, ClusterReport, MemberReport};
-use trireme_endpoints::upgrade::{
-    self, BINARY_BYTES_MAX, CHUNK_BYTES, MachineStatus, Order, Phase, SignedOrder, TRUSTED_KEYS, digest,
-};
+use trireme_operations::monitoring::cluster::{self, ClusterReport, MemberReport};
 use trireme_pki::upgrade_key::{UpgradeKey, is_signed};
 use trireme_process::config_errors::ConfigErrors;
 use trireme_process::say;
+use trireme_upgrade::{BINARY_BYTES_MAX, CHUNK_BYTES, MachineStatus, Order, Phase, SignedOrder, TRUSTED_KEYS, digest};
 
 use super::Args;
 use crate::layout::{BINARY, Installation, LIB};
@@ -59,7 +57,7 @@ struct Inbox {
 
 impl Inbox {
     fn of_node(client: &Client, name: &str) -> Self {
-        Self { client: client.clone(), path: format!("/api/v1/nodes/{name}/proxy{}", upgrade::PATH) }
+        Self { client: client.clone(), path: format!("/api/v1/nodes/{name}/proxy{}", trireme_upgrade::PATH) }
     }
 
     async fn status(&self) -> Result<MachineStatus> {
@@ -173,8 +171,10 @@ impl Rollout {
         for MemberReport { name, api_address, .. } in &members {
             let client = Client::new(master::access(vec![api_address.clone()])?)?;
             let node = nodes.iter().any(|node| node.metadata().name() == name && is_ready(node));
-            let (inbox, node) =
-                (Inbox { client, path: upgrade::PATH.to_owned() }, node.then(|| Inbox::of_node(&self.client, name)));
+            let (inbox, node) = (
+                Inbox { client, path: trireme_upgrade::PATH.to_owned() },
+                node.then(|| Inbox::of_node(&self.client, name)),
+            );
             machines
                 .extend(errors.collect(self.check(name, inbox, node).await.with_context(|| name.clone())).flatten());
         }

@@ -5,9 +5,9 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use api_kube::Client;
-use trireme_endpoints::upgrade::{INBOX, KEYS_PATH, MachineState, STATE, TRUSTED_KEYS};
 use trireme_pki::upgrade_key::UpgradeKey;
 use trireme_process::say;
+use trireme_upgrade::{INBOX, KEYS_PATH, MachineState, STATE, TRUSTED_KEYS};
 
 use super::apply::new_challenge;
 use crate::layout::{Installation, UPGRADE_KEY, USER};

@@ -10,7 +10,7 @@ use raft_node::{Certificate, Feature, Node, RejoinRefusal};
 use raft_state::store::{Member, MemberKind, ReadLevel, Store};
 use raft_state::{ClusterMetadata, Command, JoinToken, Outcome, Revocation, RevocationKind};
 use tonic::{Request, Status};
-use trireme_api_port::connection_identity::ClusterCertificate;
+use trireme_https::connection_identity::ClusterCertificate;
 use trireme_join::Token;
 use trireme_pki::rotation::CaWatch;
 use trireme_pki::{CertificateAuthority, Subject, VALIDITY, certificates};

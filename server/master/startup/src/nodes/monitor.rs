@@ -21,7 +21,7 @@ use raft_state::{Epoch, Revision};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
-use trireme_endpoints::monitoring::MasterStatus;
+use trireme_operations::monitoring::MasterStatus;
 use trireme_outbound::{AgentTunnel, AgentTunnels};
 
 /// A node that has sent no heartbeat for so long is suspected. It sends one every second.

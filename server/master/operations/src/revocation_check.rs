@@ -9,11 +9,8 @@ use axum::extract::{Request, State};
 use axum::routing::post;
 use axum::{Json, Router};
 use futures::StreamExt;
-use raft_node::{Certificate, Node};
-use serde::{Deserialize, Serialize};
-
-/// The path of the checks.
-pub const PATH: &str = "/trireme/revocation-check";
+use raft_node::Node;
+use trireme_pki::protocol::{REVOCATION_CHECK_PATH, RevocationCheck};
 
 /// How long an answer may wait for a change: less than the 65 s after which the nodes' client gives up.
 const WAIT_MAX: Duration = Duration::from_secs(50);
@@ -22,18 +19,9 @@ const BODY_BYTES_MAX: usize = 128 << 10;
 /// How long a question may take to arrive: it is sent in one piece.
 const BODY_LIMIT: Duration = Duration::from_secs(10);
 
-/// What a node asks. The answer is `true` for a revoked certificate.
-#[derive(Serialize, Deserialize)]
-pub struct RevocationCheck {
-    /// The client's certificate.
-    pub certificate: Certificate,
-    /// The answer that the node has already: the master waits for another one.
-    pub known: Option<bool>,
-}
-
 /// A master's route.
 pub fn router(node: Arc<Node>) -> Router {
-    Router::new().route(PATH, post(check)).with_state(node)
+    Router::new().route(REVOCATION_CHECK_PATH, post(check)).with_state(node)
 }
 
 async fn check(State(node): State<Arc<Node>>, request: Request) -> Result<Json<bool>, Status> {

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use raft_node::{Histogram, Node};
 use raft_state::store::{Store, StoreStatus};
 use tokio::sync::watch;
+use trireme_metrics::process;
 
 use super::history::{History, LeaderChange, Sample};
-use super::process;
 
 const EVERY: Duration = Duration::from_secs(1);
 

@@ -7,11 +7,11 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use api_kube::Client;
 use serde::{Deserialize, Serialize};
+use trireme_metrics::process;
 use trireme_pki::CertifiedKey;
 use trireme_pki::certificates::CertificateInfo;
 
 use super::history::Sample;
-use super::process;
 
 /// The path of the report.
 pub const PATH: &str = "/trireme/standing";

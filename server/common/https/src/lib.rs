@@ -1,4 +1,4 @@
-//! The API port: TLS, the identity of a connection, HTTP/1.1 and HTTP/2, and the middleware around all routes.
+//! The HTTPS server of API and metrics ports: TLS, the identity of a connection, HTTP/1.1 and HTTP/2, and middleware.
 //!
 //! All of it runs for every connection or request. No public function is generic, and the server's future is boxed: hyper's and axum's
 //! generic code is compiled here, at this crate's level of optimisation, and in no caller.

@@ -55,7 +55,7 @@ pub fn usage() -> ProcessUsage {
 }
 
 /// The same, but for the descriptors: counting them takes time in proportion to the connections.
-pub(super) fn usage_without_descriptors() -> ProcessUsage {
+pub fn usage_without_descriptors() -> ProcessUsage {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let mut usage = parse_stat(&stat, ticks(), units::page_bytes()).unwrap_or_default();
     usage.started_at += booted_at();

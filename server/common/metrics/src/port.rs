@@ -7,13 +7,13 @@ use std::sync::Arc;
 use anyhow::{Result, bail};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
-use trireme_api_port::catch_up::CatchUpGate;
-use trireme_api_port::client_authentication::ServerTls;
-use trireme_api_port::https_server;
+use trireme_https::catch_up::CatchUpGate;
+use trireme_https::client_authentication::ServerTls;
+use trireme_https::https_server;
 use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::{CertifiedKey, reload, tls};
 
-use crate::monitoring;
+use crate::{process, routes};
 
 /// Flags of a process that can show its metrics.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -48,7 +48,7 @@ impl Args {
         certificates.put("metrics", &pair.cert_pem);
         let mut registry = Registry::default();
         let shown = certificates.clone();
-        monitoring::register_process(&mut registry, certificates);
+        process::register(&mut registry, certificates);
         register(&mut registry);
         let listener = https_server::bind(listen).await?;
         let (tls_sender, tls) = watch::channel::<Arc<dyn ServerTls>>(tls::api_server(ca_pem, &pair)?);
@@ -65,7 +65,7 @@ impl Args {
             tls,
             raft_node::Revocations::default(),
             CatchUpGate::default(),
-            monitoring::metrics_router(registry),
+            routes::metrics_router(registry),
             stop,
         ));
         Ok(())

@@ -14,7 +14,7 @@ use axum::routing::{any, get};
 use axum::{Json, Router};
 use futures::future::BoxFuture;
 use http::Method;
-use trireme_api_port::connection_identity::ClusterCertificate;
+use trireme_https::connection_identity::ClusterCertificate;
 use trireme_pki::write_private;
 
 use super::{

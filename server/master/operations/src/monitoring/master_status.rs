@@ -9,12 +9,13 @@ use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use raft_node::Node;
 use raft_state::store::Store;
+use trireme_metrics::process;
 use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::MasterIdentity;
 
 use super::history::History;
 use super::report::{ManagerReport, MasterReport};
-use super::{process, sampler, store};
+use super::{sampler, store};
 
 /// What the manager counts. Behind a trait, so that a change to a controller does not compile this crate again.
 pub trait ManagerMetrics: Send + Sync {

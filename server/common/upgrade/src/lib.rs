@@ -13,6 +13,7 @@ use std::io::Read;
 use anyhow::{Context, Result, ensure};
 use ring::digest::SHA256;
 use serde::{Deserialize, Serialize};
+use trireme_pki::protocol::hex;
 use trireme_pki::upgrade_key::is_signed;
 
 pub use self::inbox::{serve, with_inbox};
@@ -139,10 +140,6 @@ pub fn digest(mut content: impl Read) -> std::io::Result<String> {
             length => sum.update(&buffer[..length]),
         }
     }
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -13,14 +13,10 @@ use axum::routing::post;
 use axum::{Json, Router};
 use raft_node::Node;
 use raft_state::store::{ReadLevel, Store};
-use trireme_api_port::connection_identity::ExpiredNodeCertificate;
+use trireme_https::connection_identity::ExpiredNodeCertificate;
 use trireme_pki::Subject;
+use trireme_pki::protocol::{NODE_RENEWAL_PATH, NodeCredentials, hex};
 use trireme_pki::rotation::CaWatch;
-
-use crate::ca_rotation::NodeCredentials;
-
-/// The path. The body is a certificate request and the answer a certificate, each PEM in a JSON string.
-pub const PATH: &str = "/trireme/node-certificate";
 
 /// Short enough to be due at once: certificates are backdated by an hour, and nodes renew after 70 % of the whole.
 const VALIDITY: Duration = Duration::from_mins(20);
@@ -33,7 +29,7 @@ type Signer = (Arc<Node>, CaWatch);
 
 /// A master's route.
 pub fn router(node: Arc<Node>, ca: CaWatch) -> Router {
-    Router::new().route(PATH, post(renew)).with_state((node, ca))
+    Router::new().route(NODE_RENEWAL_PATH, post(renew)).with_state((node, ca))
 }
 
 async fn renew(State((node, ca)): State<Signer>, request: Request) -> Result<Json<String>, Status> {
@@ -55,7 +51,7 @@ async fn renew(State((node, ca)): State<Signer>, request: Request) -> Result<Jso
         return Err(Status::not_authorized(format!("there is no Node {name}: it needs a token to join again")));
     };
     let recorded = NodeCredentials::of(&api_json::from_slice(&stored.value()).unwrap_or_default());
-    if is_of_retired_ca && recorded.is_none_or(|recorded| recorded.key != crate::upgrade::hex(&expired.key_hash)) {
+    if is_of_retired_ca && recorded.is_none_or(|recorded| recorded.key != hex(&expired.key_hash)) {
         return Err(Status::not_authorized(format!("the CA of {name} is retired: it needs a token to join again")));
     }
     let authority = ca.borrow().authority.clone();
