@@ -18,6 +18,8 @@ hostname "$0"
 until ip link show eth0 >/dev/null 2>&1; do sleep 0.02; done
 ip link set lo up; ip link set eth0 up; ip address add "$1/24" dev eth0; ip route add default via "$2"
 mkdir -p root upper work var/lib var/log
+# A whiteout hides the host's .kube. Removing it would fail while the host's kubectl writes its cache.
+if [ ! -e upper/root ]; then mkdir -m 700 upper/root; mknod upper/root/.kube c 0 0; fi
 mount -t overlay overlay -o lowerdir=/,upperdir=upper,workdir=work root
 for folder in var/lib var/log; do mount --bind $folder root/$folder; done
 mkdir -p root/media/trireme root/media/runtime
@@ -43,7 +45,7 @@ mkdir dev/pts dev/shm; mount -t devpts -o newinstance,ptmxmode=666 devpts dev/pt
 mkdir old; pivot_root . old; umount --lazy /old; rmdir /old
 mount --make-rshared /
 if [ ! -e /etc/has-booted ]; then
-  rm -rf /etc/systemd/system/* /lib/systemd/system/*.wants /lib/systemd/system-generators /etc/fstab /etc/hostname /root/.kube
+  rm -rf /etc/systemd/system/* /lib/systemd/system/*.wants /lib/systemd/system-generators /etc/fstab /etc/hostname
   tr -d - </proc/sys/kernel/random/uuid >/etc/machine-id
   touch /etc/has-booted
 fi
