@@ -85,6 +85,7 @@ async fn a_follower_of_a_leader_without_a_quorum_is_not_ready() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn masters_wait_when_all_disks_stall() {
     let cluster = Cluster::start(3).await;
+    cluster.settle().await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     cluster.create_one(follower).await;
@@ -235,7 +236,14 @@ async fn survivors_of_a_killed_leader_do_not_stand_against_the_candidate_they_vo
 
 /// Five members that have written once: the leader and one other, and the rest.
 async fn two_and_three() -> (Cluster, [u64; 2], Vec<u64>) {
-    let cluster = Cluster::start(5).await;
+    two_and_three_with(Timing::default()).await
+}
+
+async fn two_and_three_with(timing: Timing) -> (Cluster, [u64; 2], Vec<u64>) {
+    let mut cluster = Cluster::new(5);
+    cluster.timings = vec![timing; 5];
+    cluster.start_all().await;
+    cluster.settle().await;
     let leader = cluster.leader().await;
     cluster.create_one(leader).await;
     let mut others: Vec<u64> = (1..=5).filter(|id| *id != leader).collect();
@@ -308,12 +316,11 @@ const HICCUP_MAX: Duration = Duration::from_millis(200);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quorum_that_is_late_once_causes_no_election() {
     let (mut hiccups, mut lapses) = (0, 0);
-    let begun = Instant::now();
+    // Counted and not timed: starting and stopping a cluster takes far longer than its hiccup.
+    let mut clusters = 0;
     while hiccups < 5 || lapses == 0 {
-        assert!(
-            begun.elapsed() < TIMEOUT,
-            "this machine is too slow to show anything: {hiccups} hiccups, {lapses} lapses"
-        );
+        assert!(clusters < 30, "this machine is too slow to show anything: {hiccups} hiccups, {lapses} lapses");
+        clusters += 1;
         let cluster = Cluster::start(3).await;
         let leader = cluster.leader().await;
         cluster.create_one(leader).await;
@@ -339,7 +346,9 @@ async fn a_quorum_that_is_late_once_causes_no_election() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_loses_its_quorum_again_and_again_hands_over_to_the_other_side() {
-    let (cluster, [old, friend], others) = two_and_three().await;
+    // All times are doubled. The leader excuses gaps that scheduling delays explain, and a busy machine's explain 200 ms.
+    let timing = Timing { heartbeat: Timing::default().heartbeat * 2, ..Timing::default() };
+    let (cluster, [old, friend], others) = two_and_three_with(timing).await;
     let mut gaps = 0;
     // On a slow machine a gap may end in an election, which the leader's side may win.
     while !others.contains(&cluster.leader().await) {
@@ -348,10 +357,10 @@ async fn a_leader_that_loses_its_quorum_again_and_again_hands_over_to_the_other_
             cluster.faults.cut(old, *far);
             cluster.faults.cut(friend, *far);
         }
-        tokio::time::sleep(HICCUP_MAX).await;
+        tokio::time::sleep(HICCUP_MAX * 2).await;
         cluster.faults.heal();
         gaps += 1;
-        tokio::time::sleep(HICCUP).await;
+        tokio::time::sleep(HICCUP * 2).await;
     }
     eprintln!("leadership moved after {gaps} gaps");
     let name = cluster.create_one(others[0]).await;

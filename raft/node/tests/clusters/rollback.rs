@@ -9,12 +9,16 @@ use crate::cluster::{Cluster, TIMEOUT, copy_folder, sees, wait_for};
 
 /// Copies the data folder of a member, and writes more with it. It is stopped in the end.
 async fn copy_and_write_more(cluster: &mut Cluster, victim: u64) -> PathBuf {
+    let leader = cluster.leader().await;
     cluster.create_one(victim).await;
     cluster.stop(victim).await;
     let data = cluster.config(victim).data_dir;
     let copy = data.with_extension("copy");
     copy_folder(&data, &copy);
-    cluster.start_one(victim).await;
+    let restarted = cluster.start_one(victim).await;
+    // If the quorum needs the victim, it may win an election here. Only a leader knows at once what the victim stores.
+    wait_for("it serves", || restarted.status().borrow().ready.then_some(())).await;
+    restarted.transfer(leader, Instant::now() + TIMEOUT).await.expect("the same leader");
     for _ in 0..20 {
         // Taken by the victim, so that it has stored them.
         let name = cluster.create_one(victim).await;

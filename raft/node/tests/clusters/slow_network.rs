@@ -34,6 +34,8 @@ async fn a_leader_stays_and_reads_succeed_on_a_slow_network() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn distant_members_with_slow_disks_replace_their_leader() {
     let mut cluster = Cluster::start_delayed(3, Duration::from_millis(150)).await;
+    // The first leader has not measured the distance yet, and may be replaced.
+    cluster.settle().await;
     (1..=3).for_each(|id| cluster.faults.slow_disk(id, Duration::from_millis(200)));
     let follower = cluster.follower().await;
     cluster.create_one(follower).await;

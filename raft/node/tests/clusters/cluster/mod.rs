@@ -18,7 +18,7 @@ use raft_node::{
     StartError, Timing,
 };
 use raft_state::store::{Member, MemberKind, ProposeError, ReadLevel, Store, StoreStatus};
-use raft_state::{Action, Command, Expect, ObjectCommand, Outcome, Payload};
+use raft_state::{Action, ClusterSetting, Command, Expect, ObjectCommand, Outcome, Payload};
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType};
 use tempfile::TempDir;
 use tokio::sync::watch;
@@ -302,6 +302,18 @@ impl Cluster {
             assert!(Instant::now() < deadline, "nobody leads: {:?}", self.statuses());
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
+    }
+
+    /// Waits until all running members are ready in one term, and have applied the feature level that a new cluster stores.
+    pub async fn settle(&self) {
+        let has_level = |node: &Arc<Node>| {
+            node.snapshot().cluster_metadata().setting::<u32>(ClusterSetting::FeatureLevel).is_some()
+        };
+        let is_settled = || {
+            let all = self.statuses();
+            all.iter().all(|status| status.ready && status.term == all[0].term) && self.running().all(has_level)
+        };
+        wait_for("the end of the start", || is_settled().then_some(())).await;
     }
 
     /// The status of each running member.
