@@ -21,7 +21,10 @@ async function request(path, options = {}, bearer = token()) {
 }
 
 export async function get(path, accept = "application/json", signal = undefined) {
-  return (await request(path, { headers: { accept }, signal })).json();
+  const body = await (await request(path, { headers: { accept }, signal })).json();
+  // An abort does not fail a body that has arrived, and its view would draw over the next one.
+  signal?.throwIfAborted();
+  return body;
 }
 
 export const getText = async (path, signal) => (await request(path, { signal })).text();
