@@ -45,6 +45,8 @@ impl Etcdctl {
             .args(["-c", &format!("{SHELL}\n{command}")])
             .current_dir(folder)
             .env("PATH", path)
+            // A refused login runs bcrypt at every endpoint within this time. The default is 2 s.
+            .env("ETCDCTL_DIAL_TIMEOUT", "30s")
             .envs(self.environment.iter().map(|(key, value)| (key, value)))
             .output()?;
         let mut lines: Vec<String> = [&output.stdout, &output.stderr]

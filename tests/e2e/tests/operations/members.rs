@@ -92,13 +92,13 @@ fn roles(status: &Value, role: &str) -> usize {
     members.iter().filter(|m| m["voter"] == (role == "voter")).count()
 }
 
-/// Waits until the cluster has so many voters and learners.
+/// Waits until the cluster has so many voters and learners. A joint configuration has them too, but still needs the old voters.
 #[track_caller]
 fn wait_for_members(cluster: &Cluster, voters: usize, learners: usize) {
     let begun = Instant::now();
     loop {
         let now = status(cluster);
-        if (roles(&now, "voter"), roles(&now, "learner")) == (voters, learners) {
+        if (roles(&now, "voter"), roles(&now, "learner")) == (voters, learners) && now["changing"] == false {
             return;
         }
         assert!(begun.elapsed() < Duration::from_secs(30), "{voters} voters, {learners} learners: {now:#}");

@@ -131,6 +131,7 @@ finalizer_deletes_workloads() {
     as argo -n default delete deployment guestbook
     as argo patch application/guestbook --type=merge -p 'metadata: {finalizers: null}'
     merge crd/applications.example.com "{spec: {versions: [$(version v1 false), $(version v2 true)]}}"
+    soon k get --raw "/apis/example.com/v2/namespaces/$ns/applications"
     undo application/guestbook
     k -n default get deployment guestbook
     k get --raw "/apis/example.com/v2/namespaces/$ns/applications/guestbook"
