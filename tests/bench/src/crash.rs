@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use rand::Rng;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use serde_json::json;
 use tests_e2e::Cluster;
 use tokio::sync::watch;
@@ -75,7 +76,7 @@ async fn crash(cluster: &Cluster, writes: &WriteLog, writers: usize, number: usi
         }
     }
     wait_for(Duration::from_secs(10), || writes.next_acknowledged(begun, &[0, 1, 2]).is_some()).await?;
-    let pause = rand::rng().random_range(0..300);
+    let pause = StdRng::seed_from_u64(number as u64).random_range(0..300);
     tokio::time::sleep(Duration::from_millis(pause)).await;
     for name in ["m1", "m2", "m3"] {
         cluster.kill(name)?;

@@ -8,14 +8,16 @@ use tests_sim::sweep::world_kind::WorldKind;
 use tests_sim::workloads::ALL;
 
 #[test]
-fn a_thousand_model_worlds_have_no_findings() {
+fn model_worlds_have_no_findings() {
+    // A world takes about 0.4 s. `./x nightly` sets the variable.
+    let worlds: u64 = if std::env::var_os("TRIREME_TEST_LONG").is_some() { 1000 } else { 200 };
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let result = sweep_model(1, 1000, threads, None);
+    let result = sweep_model(1, worlds, threads, None);
     assert_eq!(result.failed, None, "replay it: ./x sim SEED");
-    assert_eq!(result.worlds, 1000);
-    // A thousand worlds in which nothing happens prove nothing.
+    assert_eq!(result.worlds, worlds);
+    // Worlds in which nothing happens prove nothing.
     let totals = result.totals;
-    assert!(totals.writes > 100_000 && totals.reads > 50_000 && totals.watched > 100_000);
+    assert!(totals.writes > worlds * 100 && totals.reads > worlds * 50 && totals.watched > worlds * 100);
 }
 
 #[test]

@@ -1,17 +1,17 @@
-//! The simulator finds every bug that is planted for it.
+//! The simulator finds the bugs that are planted for it: a sample, or all with `TRIREME_TEST_LONG`, as in `./x nightly`.
 #![cfg(feature = "planted-bugs")]
 #![allow(clippy::print_stdout, reason = "how many seeds each took is the point of the run")]
 
 use std::path::Path;
 
-use planted_bugs::Finders;
+use planted_bugs::{Bug, Finders};
 use tests_sim::overrides::PlanOverrides;
 use tests_sim::real::scripts;
 use tests_sim::sweep::Sweep;
 use tests_sim::sweep::world_kind::WorldKind;
 use tests_sim::workloads::ALL;
 
-/// A bug must show within so many model worlds: the slowest to find takes a few hundred.
+/// A bug must show within this many model worlds: the slowest to find takes a few hundred.
 const MODEL_SEEDS_MAX: u64 = 1000;
 /// The same for real worlds.
 const REAL_SEEDS_MAX: u64 = 1000;
@@ -20,11 +20,23 @@ const SCRIPT_SEEDS_MAX: u64 = 100;
 /// The same for worlds with managers and nodes, each of which takes a third of a second.
 const MANAGERS_SEEDS_MAX: u64 = 100;
 
+/// Bugs that show within a few worlds, for each test below. Finding all bugs takes ten minutes.
+const SAMPLE: &[Bug] = &[
+    Bug::AckBeforeQuorum,
+    Bug::StaleFollowerRead,
+    Bug::PreconditionIgnored,
+    Bug::EventLostAtResume,
+    Bug::OutdatedSnapshotOffered,
+    Bug::BindingTwice,
+    Bug::JobPodUncounted,
+];
+
 /// Sweeps with each of these bugs until it is found.
 fn find_bugs(kind: WorldKind<'_>, seeds: u64, overrides: &PlanOverrides, wanted: impl Fn(Finders) -> bool) {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    let bugs = if std::env::var_os("TRIREME_TEST_LONG").is_some() { planted_bugs::ALL } else { SAMPLE };
     let mut missed = Vec::new();
-    for bug in planted_bugs::ALL.iter().copied().filter(|bug| wanted(bug.finders())) {
+    for bug in bugs.iter().copied().filter(|bug| wanted(bug.finders())) {
         let sweep = Sweep { kind, from: 1, seeds, until: None, threads, bug: Some(bug), overrides, progress: None };
         match sweep.run().failed {
             Some((seed, property)) => println!("{:<28} after {seed:>4} worlds: {property}", bug.name()),
