@@ -7,6 +7,7 @@ import hashlib
 import json
 import os
 import platform
+import shlex
 import shutil
 import subprocess
 import sys
@@ -14,6 +15,8 @@ import tarfile
 import tempfile
 import tomllib
 from pathlib import Path
+
+import components
 
 TREE = Path(__file__).resolve().parents[1]
 VERSION: str = tomllib.loads((TREE / "Cargo.toml").read_text())["workspace"]["package"]["version"]
@@ -23,6 +26,8 @@ ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 TIME_S = int(os.environ.get("SOURCE_DATE_EPOCH", "0"))
 # The user of deploy/docker/Dockerfile.
 IMAGE_USER = 65532
+# Where the package and the images have the licence notices.
+NOTICES = "usr/share/doc/trireme/NOTICES"
 PARTS = ["deb", "offline", "images"]
 CONTROL = """Package: trireme
 Version: {version}
@@ -75,10 +80,11 @@ def place(source: Path, target: Path) -> None:
     shutil.copy(source, target)
 
 
-def make_deb(binary: Path, native: Path, architecture: str, work: Path, package: Path) -> None:
+def make_deb(binary: Path, notices: Path, native: Path, architecture: str, work: Path, package: Path) -> None:
     place(binary, work / "usr/bin/trireme")
     (work / "usr/bin/kubectl-trireme").symlink_to("trireme")
     place(TREE / "LICENSE", work / "usr/share/doc/trireme/copyright")
+    place(notices, work / NOTICES)
     run(native, "man", work / "usr/share/man/man1")
     run("gzip", "--recursive", "--no-name", work / "usr/share/man/man1")
     completion = work / "usr/share/bash-completion/completions/trireme"
@@ -91,14 +97,16 @@ def make_deb(binary: Path, native: Path, architecture: str, work: Path, package:
     run("dpkg-deb", "--root-owner-group", "-Zgzip", "-z6", "--build", work, package, SOURCE_DATE_EPOCH=str(TIME_S))
 
 
-def make_images(binary: Path, runtime: Path | None, architecture: str, work: Path, archive: Path) -> None:
+def make_images(binary: Path, notices: Path, runtime: Path | None, architecture: str, work: Path, archive: Path) -> None:
     """The images of deploy/docker's two Dockerfiles, as `docker save` writes them."""
     saved, layers, manifest = work / "saved", [], []
     saved.mkdir(parents=True)
     run(TREE / "deploy/docker/context.sh", binary, work / "base", STRIP="")
+    place(notices, work / "base/image" / NOTICES)
     images = [("base", "", IMAGE_USER, "/trireme")]
     if runtime:
         run(TREE / "deploy/docker/node-context.sh", runtime, work / "node")
+        shutil.copytree(runtime / "licenses", work / "node/image/usr/share/doc/runtime")
         images.append(("node", "-node", 0, "/bin/node-start.sh"))
     for name, suffix, user, entrypoint in images:
         pack(work / name / "image", saved / f"{name}.tar", owner=user)
@@ -110,6 +118,15 @@ def make_images(binary: Path, runtime: Path | None, architecture: str, work: Pat
         manifest.append({"Config": f"{name}.json", "RepoTags": [f"trireme:{VERSION}{suffix}"], "Layers": list(layers)})
     (saved / "manifest.json").write_text(json.dumps(manifest))
     pack(saved, archive)
+
+
+def finish(out: Path, url: str) -> None:
+    """Adds the install script, which downloads from `url`, and the checksums."""
+    script = out / "install.sh"
+    script.write_text((TREE / "deploy/install.sh").read_text().replace("\ndefault_url=\n", f"\ndefault_url={shlex.quote(url)}\n"))
+    script.chmod(0o755)
+    files = [script, *sorted(out.glob("trireme*"))]
+    (out / "SHA256SUMS").write_text("".join(f"{digest(file)}  {file.name}\n" for file in files))
 
 
 def main() -> None:
@@ -129,24 +146,28 @@ def main() -> None:
     run("strip" if is_native else f"{args.architecture}-linux-gnu-strip", "-o", binary, args.binary)
     binary.write_bytes(without_paths(binary.read_bytes(), args.tree))
     binary.chmod(0o755)
+    linked = components.linked(args.tree, args.architecture)
+    (args.out / f"{name}.cdx.json").write_text(components.sbom(linked, VERSION, digest(binary)))
+    notices = args.out / f"{name}-NOTICES.txt"
+    notices.write_text(components.notices(linked), encoding="utf-8")
     with tempfile.TemporaryDirectory() as temporary:
         work = Path(temporary)
         offline = work / "offline"
         if "deb" in args.only:
             package = args.out / f"trireme_{VERSION}_{architecture}.deb"
-            make_deb(binary, (args.native or binary).resolve(), architecture, work / "deb", package)
+            make_deb(binary, notices, (args.native or binary).resolve(), architecture, work / "deb", package)
         if {"offline", "images"} & set(args.only):
             run(TREE / "deploy/node-tools.sh", offline / "runtime", architecture)
         if "offline" in args.only:
             place(binary, offline / "trireme")
             place(TREE / "LICENSE", offline / "LICENSE")
+            place(notices, offline / "NOTICES")
             pack(offline, args.out / f"{name}-offline.tar.gz", top=f"trireme-{VERSION}")
         if "images" in args.only:
             # A node's image has this machine's shell and libraries.
             runtime = offline / "runtime" if is_native else None
-            make_images(binary, runtime, architecture, work / "images", args.out / f"{name}-images.tar.gz")
-    files = sorted(args.out.glob("trireme*"))
-    (args.out / "SHA256SUMS").write_text("".join(f"{digest(file)}  {file.name}\n" for file in files))
+            make_images(binary, notices, runtime, architecture, work / "images", args.out / f"{name}-images.tar.gz")
+    finish(args.out, os.environ.get("TRIREME_RELEASE_URL", ""))
 
 
 if __name__ == "__main__":
