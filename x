@@ -250,16 +250,23 @@ ensure_packages() {
 test_tools() {
   (ensure_packages "$@") || say "the tests that need these packages will be skipped"
   has python3 || die "the tests need Python 3.11 or newer"
+  export_tools
+}
+
+export_tools() {
   local exports
-  exports=$(tests/suite/tools.py)
+  exports=$(tests/suite/tools.py "$@")
   eval "$exports"
 }
 
 # A step that fails is recorded, and the next one runs.
 step() { tests/suite/suite.py step "$@"; }
 
-cmd_test() { ## test [arguments of cargo test]: the whole test suite; with CI=true a skip is a failure
+cmd_test() { ## test [--quick] [arguments of cargo test]: the whole test suite, or with --quick the tests without clusters and sweeps; with CI=true a skip is a failure
   ensure_toolchain
+  # The same cases in every run. `./x nightly` tries others.
+  export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
+  if [ "${1:-}" = --quick ]; then test_quick "${@:2}"; return; fi
   # Downloads leave the processors to the build.
   (test_tools "${test_packages[@]}") &
   build
@@ -302,6 +309,18 @@ cmd_test() { ## test [arguments of cargo test]: the whole test suite; with CI=tr
   tests/suite/suite.py report
 }
 
+# A runner selects the tests: selecting packages would change the features of dependencies, and compile them again.
+test_quick() {
+  ensure_packages python3:python3
+  wrap_rustc
+  compile "${tested[@]}" --bins --tests
+  TRIREME_TEST_RESULTS=$(mktemp)
+  export TRIREME_TEST_RESULTS
+  trap 'rm -f "$TRIREME_TEST_RESULTS"' EXIT
+  step "the quick tests" cargo test --locked "${tested[@]}" --tests --config "target.$(rustc --print host-tuple).runner=['$here/tests/suite/quick.sh']" "$@"
+  tests/suite/suite.py report
+}
+
 test_nodes() { step "real containers and their network, on two nodes" tests/machines/main.py test; }
 
 # These count seeds and not seconds, so they can run while the other tests wait for their clusters.
@@ -309,8 +328,52 @@ sweeps=(model_world find_their_planted_bugs)
 
 # One after the other: the second may hold cargo's lock for long, and by then the other tests have begun.
 idle_steps() {
-  step "the simulator's long sweeps" cargo test --locked "${tested[@]}" --no-fail-fast --test model --test planted -- "${sweeps[@]}"
+  step "the simulator's sweeps" cargo test --locked "${tested[@]}" --no-fail-fast --test model --test planted -- "${sweeps[@]}"
   [ -z "${TRIREME_TEST_BESIDE:-}" ] || step "$TRIREME_TEST_BESIDE" sh -c "$TRIREME_TEST_BESIDE"
+}
+
+cmd_nightly() { ## nightly [--seed S] [suite] [sim] [sweep] [chaos]: hours of tests with a fresh seed, and those whose programs must be compiled; needs root and Go
+  local seed part failed=()
+  seed=$((RANDOM << 15 | RANDOM))
+  if [ "${1:-}" = --seed ]; then
+    [[ ${2:-} =~ ^(0|[1-9][0-9]{0,17})$ ]] || die "--seed must be a number of at most 18 digits"
+    seed=$2
+    shift 2
+  fi
+  [ $# -gt 0 ] || set -- suite sim sweep chaos
+  for part; do declare -F "nightly_$part" >/dev/null || die "no such part: $part"; done
+  say "to repeat this run: ./x nightly --seed $seed $*"
+  for part; do "nightly_$part"; done
+  for part in "${failed[@]}"; do say "FAILED with seed $seed: $part"; done
+  [ ${#failed[@]} = 0 ]
+}
+
+# For the parts of cmd_nightly: a failure goes into its list, and the run continues.
+attempt() { say "$*"; "$@" || failed+=("$*"); }
+
+nightly_suite() {
+  export TRIREME_BUILD_RELEASES=1
+  test_tools "${test_packages[@]}"
+  export_tools --compose-plugin --peers etcd etcdctl etcdutl versitygw
+  attempt env TRIREME_TEST_{LONG,GO,CLIENTS}=1 {PROPTEST_RNG,TRIREME_DAMAGE}_SEED="$seed" TRIREME_UNDO_SEEDS="$seed..$((seed + 20))" ./x test
+}
+
+nightly_sim() {
+  local script
+  attempt ./x sim --from "$seed" --seconds 1200
+  attempt ./x sim --from "$seed" --seconds 1200 --shipped
+  for script in kill-in-install late-answers spare-follower lasting; do
+    attempt ./x sim --from "$seed" --seconds 300 --shipped --script "$script"
+  done
+}
+
+nightly_sweep() { attempt ./x sweep --seed "$seed"; }
+
+nightly_chaos() {
+  attempt ./x chaos --seed "$seed" --minutes 40
+  attempt ./x chaos --seed "$seed" --lasting 5
+  attempt ./x chaos nodes --seed "$seed"
+  attempt ./x planted
 }
 
 cmd_planted() { ## planted: bugs planted on purpose, and how long the black box takes to find each
@@ -346,6 +409,27 @@ cmd_bench() { ## bench failover|crash|rolling|api|history|instructions|store|nod
   build
   compile --release -p tests-bench
   target/release/tests-bench "$@"
+}
+
+cmd_rig() { ## rig [-only PARTS] [-programs trireme,etcd] rack|zones|limit|regions|home: measure beside etcd with distant members and slow disks; needs root and Go
+  has go || die "the rig needs Go 1.25 or newer"
+  export RIG=$here/tests/rig BUILT=$here/target/rig
+  CGO_ENABLED=0 go -C "$RIG" build -buildvcs=false -o "$BUILT/rig" .
+  case ${1:--h} in -h | -help | --help) exec "$BUILT/rig" "$@" ;; esac
+  prepare_comparison
+  export_tools --peers etcd
+  TRIREME=$TRIREME_BIN ETCD=$TRIREME_PEERS/etcd exec "$BUILT/rig" "$@"
+}
+
+cmd_ctrldiff() { ## ctrldiff [--seed N] [--only PATTERN]: compare the controllers and the scheduler with Kubernetes' own
+  prepare_comparison; PYTHONPATH=$here/tests exec python3 -m ctrldiff "$@"; }
+cmd_kubediff() { ## kubediff [--seed N] [--parts PARTS]: compare responses and watch events with kube-apiserver's
+  prepare_comparison; PYTHONPATH=$here/tests exec python3 -m kubediff "$@"; }
+
+prepare_comparison() {
+  [ -n "${TRIREME_BIN:-}" ] || build
+  export TRIREME_BIN=${TRIREME_BIN:-$here/$binary}
+  test_tools "${node_packages[@]}"
 }
 
 cmd_machines() { ## machines test|lifecycle|footprint|conformance|compare|migrate|up|in|kill|start|images|down: two real nodes in namespaces without a way out; needs root

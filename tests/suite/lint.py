@@ -1,15 +1,18 @@
 #!/usr/bin/env python3
-"""Checks shell files with shellcheck, and Python files with ruff and, unless they are tests, mypy. Writes nothing into the tree."""
+"""Checks shell files with shellcheck, workflows with actionlint, and Python files with ruff and, unless they are tests, mypy."""
 
 import os
 import re
+import shutil
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
-from tools import TREE, python_with
+from tools import TREE, add_to_path, cached, from_conda, python_with
 
 LINTERS = ["ruff==0.17.8", "mypy==2.5.0"]
+ACTIONLINT = "actionlint=1.7.12"
 # Errors, likely bugs and outdated forms, for the Python of Debian 12.
 RUFF_RULES = ["--select=E,F,W,B,UP", "--line-length=140", "--target-version=py311"]
 # What builds and package managers leave in a tree.
@@ -51,9 +54,21 @@ def commands(tree: Path, linters: Path) -> list[list[str]]:
     return [[*tool, *group] for tool, group in [(["shellcheck"], shell), (ruff, python), *((mypy, group) for group in by_folder)] if group]
 
 
+def workflow_commands(tree: Path) -> list[list[str]]:
+    workflows = sorted(map(str, tree.glob(".github/workflows/*.yml")))
+    if not workflows:
+        return []
+    add_to_path(partial(cached, ACTIONLINT.replace("=", "-"), partial(from_conda, ["actionlint"], ACTIONLINT)))
+    if not shutil.which("actionlint"):
+        print("trireme: actionlint is not installed: the workflows were not checked", file=sys.stderr)
+        return []
+    return [["actionlint", *workflows]]
+
+
 def main() -> None:
     tree = Path(sys.argv[1]) if sys.argv[1:] else TREE
-    codes = [subprocess.run(command, cwd=tree, check=False).returncode for command in commands(tree, python_with(LINTERS))]
+    checks = commands(tree, python_with(LINTERS)) + workflow_commands(tree)
+    codes = [subprocess.run(command, cwd=tree, check=False).returncode for command in checks]
     sys.exit(1 if any(codes) else 0)
 
 

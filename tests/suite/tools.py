@@ -4,6 +4,7 @@
 A program that cannot be had is left out with a warning: the tests that need it report a skip.
 """
 
+import argparse
 import hashlib
 import os
 import shlex
@@ -18,6 +19,8 @@ from pathlib import Path
 TREE = Path(__file__).resolve().parents[2]
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "trireme" / "test-tools"
 RELEASED = TREE.parent / "shared" / "released"
+# The commits of earlier releases: two builds of 0.1.0, and 0.2.0.
+RELEASE_COMMITS = ["5b7db1c", "85543dd", "41ced11"]
 
 # Programs and their packages in conda-forge. Tests compare their output, so the versions are fixed and come first on PATH.
 CONDA = {
@@ -42,6 +45,13 @@ DOCKER_ENGINE = [
     *("docker.io", "containerd", "runc", "tini", "libdevmapper1.02.1", "iptables", "libip4tc2", "libip6tc2"),
     *("libxtables12", "libnftnl11", "libmnl0", "libnetfilter-conntrack3", "libnfnetlink0"),
 ]
+# Programs that neither Debian nor conda-forge has in these versions, and their Go packages. They take minutes to compile.
+GO = {
+    "etcd": "go.etcd.io/etcd/server/v3@v3.7.3",
+    "etcdctl": "go.etcd.io/etcd/etcdctl/v3@v3.7.3",
+    "etcdutl": "go.etcd.io/etcd/etcdutl/v3@v3.7.3",
+    "versitygw": "github.com/versity/versitygw/cmd/versitygw@v1.8.0",
+}
 # What the examples in Python import.
 PYTHON = ["grpcio-tools==1.86.0", "kubernetes==37.0.3"]
 
@@ -89,6 +99,27 @@ def from_debian(program: str, package: str, folder: Path) -> None:
         shutil.copy(Path(root, "usr/bin", program), folder)
 
 
+def from_go(program: str, package: str, folder: Path) -> None:
+    # In a module of its own: `go install` refuses etcd's modules, which have replace directives.
+    run("go", "mod", "init", "peer", cwd=folder)
+    run("go", "get", package, cwd=folder)
+    run("go", "build", "-buildvcs=false", "-o", program, package.partition("@")[0], cwd=folder)
+
+
+def link(path: Path, target: Path) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.unlink(missing_ok=True)
+    path.symlink_to(target)
+
+
+def peers(programs: list[str]) -> Path:
+    """A directory for TRIREME_PEERS with these programs of GO."""
+    for program in programs:
+        version = GO[program].partition("@")[2]
+        link(CACHE / "peers" / program, cached(f"{program}-{version}", partial(from_go, program, GO[program])) / program)
+    return CACHE / "peers"
+
+
 def docker_engine(folder: Path) -> None:
     """Leaves a `dockerd` that alone sees its iptables, containerd and runc."""
     root = folder / "root"
@@ -122,6 +153,28 @@ def unpack_release(archive: Path) -> Path:
     return cached(f"release-{archive.parent.name}-{digest}", fill) / "trireme"
 
 
+def build_release(tree: Path, commit: str, folder: Path) -> None:
+    with tempfile.TemporaryDirectory(dir=folder) as work:
+        run("git", "clone", "--shared", "--no-checkout", tree, work)
+        run("git", "checkout", "--detach", commit, cwd=Path(work))
+        run("env", f"CARGO_TARGET_DIR={work}/target", "./x", "build", cwd=Path(work))
+        shutil.copy(Path(work, "target/release/trireme"), folder)
+
+
+def releases() -> list[Path]:
+    """The binaries of earlier releases: those in RELEASED, and on request the others, built from the history."""
+    found = {archive.parent.name: unpack_release(archive) for archive in sorted(RELEASED.glob("*/trireme.zst"))}
+    if os.environ.get("TRIREME_BUILD_RELEASES"):
+        for commit in RELEASE_COMMITS:
+            if commit not in found:
+                found[commit] = cached(f"release-{commit}", partial(build_release, TREE, commit)) / "trireme"
+    return list(found.values())
+
+
+def export(name: str, value: str | Path) -> None:
+    print(f"export {name}={shlex.quote(str(value))}")
+
+
 def add_to_path(install: Callable[[], Path]) -> None:
     try:
         os.environ["PATH"] = f"{install()}:{os.environ['PATH']}"
@@ -130,6 +183,10 @@ def add_to_path(install: Callable[[], Path]) -> None:
 
 
 def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--peers", nargs="+", choices=GO, help="also compile these with Go, unless TRIREME_PEERS is set")
+    parser.add_argument("--compose-plugin", action="store_true", help="also provide `docker compose`, through DOCKER_CONFIG")
+    args = parser.parse_args()
     if shutil.which("micromamba"):
         for names, package in CONDA.items():
             programs, version = names.split(), package.partition("=")[2]
@@ -141,12 +198,19 @@ def main() -> None:
     if not shutil.which("dockerd") and os.geteuid() == 0:
         add_to_path(partial(cached, "debian-docker-engine", docker_engine))
     add_to_path(partial(python_with, PYTHON))
-    print(f"export PATH={shlex.quote(os.environ['PATH'])}")
+    export("PATH", os.environ["PATH"])
+    if args.peers and "TRIREME_PEERS" not in os.environ:
+        export("TRIREME_PEERS", peers(args.peers))
+    if args.compose_plugin and (compose := shutil.which("docker-compose")):
+        link(CACHE / "docker-config/cli-plugins/docker-compose", Path(compose))
+        export("DOCKER_CONFIG", CACHE / "docker-config")
     # A release that is there and cannot be unpacked is an error.
     if "TRIREME_RELEASES" not in os.environ:
-        releases = [str(unpack_release(archive)) for archive in sorted(RELEASED.glob("*/trireme.zst"))]
-        print(f"export TRIREME_RELEASES={shlex.quote(':'.join(releases))}")
+        export("TRIREME_RELEASES", ":".join(map(str, releases())))
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        main()
+    except OSError as failure:
+        sys.exit(f"trireme: {failure}")
