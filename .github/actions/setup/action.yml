@@ -1,0 +1,24 @@
+name: Set up
+description: Installs what ./x uses and does not install itself, in a container of Debian with Rust.
+runs:
+  using: composite
+  steps:
+    - uses: actions/setup-go@v6
+      with:
+        go-version: "1.26"
+        cache: false
+    - uses: actions/setup-node@v5
+      with:
+        node-version: 20
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        micromamba-binary-path: /usr/local/bin/micromamba
+        init-shell: none
+    - shell: bash
+      run: |
+        git config --global --add safe.directory '*'
+        rustup component add clippy rustfmt
+        apt-get update
+        apt-get install --yes --no-install-recommends default-jdk-headless maven zstd
+        # The runner's Docker engine cannot see this container's files. Without an engine, the tests start their own.
+        echo DOCKER_HOST=unix:///run/no-engine.sock >>"$GITHUB_ENV"
