@@ -16,7 +16,7 @@ use api_types::{Time, View, typed};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
-use server_kubelet::{CLUSTER_HOSTS_MARK as MARK, endpoint_of, registry_at};
+use server_kubelet::{CLUSTER_HOSTS_MARK as MARK, Rewrite, endpoint_of, registry_at};
 use trireme_pki::write_private;
 use trireme_process::clock::now_us;
 
@@ -107,6 +107,19 @@ impl<'a> Endpoint<'a> {
         let default = if is_plain { "http" } else { "https" };
         Self { scheme: if scheme.is_empty() { default } else { scheme }, host, path: path.trim_end_matches('/') }
     }
+
+    /// A JSON string is a TOML string.
+    fn quoted_url(&self) -> String {
+        Value::from(format!("{}://{}{}", self.scheme, endpoint_of(self.host), self.path)).to_string()
+    }
+
+    fn has_default_path(&self) -> bool {
+        matches!(self.path, "" | "/v2")
+    }
+
+    fn is_default_of(&self, registry: &str) -> bool {
+        self.scheme == "https" && registry_at(self.host) == registry && self.has_default_path()
+    }
 }
 
 /// The registry that a key of `configs` is for. The key may be a URL.
@@ -123,11 +136,9 @@ impl Registries {
             let is_host = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte));
             ensure!(
                 name == "*" || (is_host && !name.is_empty() && !name.starts_with('.')),
-                "{name:?} is no host name of a registry"
+                "{name:?} is not the host name of a registry"
             );
-            let rewrite = this.mirror(name).and_then(|mirror| mirror.rewrite.as_ref());
-            ensure!(rewrite.is_none_or(BTreeMap::is_empty), "mirrors.{name}: containerd has no rewrite");
-            this.hosts_toml(name)?;
+            this.hosts_files(name)?;
         }
         Ok(this)
     }
@@ -180,27 +191,42 @@ impl Registries {
         self.own_config(host).or_else(|| self.own_config("*"))
     }
 
-    /// containerd tries the mirrors in their order, then the registry itself. A JSON string is a TOML string.
-    fn hosts_toml(&self, name: &str) -> Result<String> {
-        let mut text = MARK.to_owned() + &self.tls_keys(name)?;
-        let mut seen = BTreeSet::new();
-        for Endpoint { scheme, host, path } in self.endpoints(name) {
-            let url = format!("{scheme}://{}{path}", endpoint_of(host));
-            if !seen.insert(url.clone()) {
-                continue;
+    /// The registry's `hosts.toml`, after that of its alias if it has a rewrite. Each comes with its registry's name.
+    fn hosts_files(&self, name: &str) -> Result<Vec<(String, String)>> {
+        let head = MARK.to_owned() + &self.tls_keys(name)?;
+        let mut mirrors = self.endpoints(name);
+        let rules = self.mirror(name).and_then(|mirror| mirror.rewrite.as_ref());
+        if let Some(rules) = rules.filter(|rules| !rules.is_empty()) {
+            let rewrite = Rewrite::new(name, rules).with_context(|| format!("mirrors.{name}.rewrite"))?;
+            mirrors.retain(|mirror| !mirror.is_default_of(name));
+            if let Some(last) = mirrors.last() {
+                // Without a server, containerd would look the alias up in DNS.
+                let server = format!("server = {}\n{}", last.quoted_url(), self.endpoint_keys(last)?);
+                let of_alias = format!("{MARK}{server}{}", self.host_tables(&mirrors)?);
+                let own = head + &rewrite.comment() + &self.host_tables(&[])?;
+                return Ok(vec![(rewrite.alias, of_alias), (name.to_owned(), own)]);
             }
-            write!(
-                text,
-                "[host.{}]\ncapabilities = [\"pull\", \"resolve\"]\n{}",
-                Value::from(url),
-                self.tls_keys(host)?
-            )?;
-            if !matches!(path, "" | "/v2") {
-                text.push_str("override_path = true\n");
+        }
+        Ok(vec![(name.to_owned(), head + &self.host_tables(&mirrors)?)])
+    }
+
+    /// containerd tries the mirrors in their order, then the registry itself.
+    fn host_tables(&self, mirrors: &[Endpoint<'_>]) -> Result<String> {
+        let mut text = String::new();
+        let mut seen = BTreeSet::new();
+        for mirror in mirrors {
+            let url = mirror.quoted_url();
+            if seen.insert(url.clone()) {
+                write!(text, "[host.{url}]\ncapabilities = [\"pull\", \"resolve\"]\n{}", self.endpoint_keys(mirror)?)?;
             }
         }
         // containerd 1.6 fails on a file without this table.
-        Ok(if text.contains("\n[host.") { text } else { text + "[host]\n" })
+        Ok(if text.is_empty() { "[host]\n".to_owned() } else { text })
+    }
+
+    fn endpoint_keys(&self, endpoint: &Endpoint<'_>) -> Result<String> {
+        let path = if endpoint.has_default_path() { "" } else { "override_path = true\n" };
+        Ok(self.tls_keys(endpoint.host)? + path)
     }
 
     fn tls_keys(&self, host: &str) -> Result<String> {
@@ -221,18 +247,21 @@ impl Registries {
     fn write(&self, root_dir: &Path) -> Result<()> {
         let file = |name: &str| root_dir.join("certs.d").join(name.replace('*', "_default")).join("hosts.toml");
         let is_foreign = |path: &Path| fs::read_to_string(path).is_ok_and(|text| !text.starts_with(MARK));
-        let wanted: BTreeMap<PathBuf, &str> = self.names().map(|name| (file(name), name)).collect();
+        let mut wanted = Vec::new();
+        for name in self.names() {
+            wanted.extend(self.hosts_files(name)?.into_iter().map(|(name, text)| (file(&name), text)));
+        }
         for folder in fs::read_dir(root_dir.join("certs.d")).into_iter().flatten().flatten() {
             let path = folder.path().join("hosts.toml");
-            if path.exists() && !wanted.contains_key(&path) && !is_foreign(&path) {
+            if path.exists() && wanted.iter().all(|(kept, _)| *kept != path) && !is_foreign(&path) {
                 fs::remove_file(&path)?;
                 // An empty directory would hide `_default`. One with certificates stays.
                 let _ = fs::remove_dir(folder.path());
             }
         }
-        for (path, name) in wanted.iter().filter(|(path, _)| !is_foreign(path)) {
+        for (path, text) in wanted.iter().filter(|(path, _)| !is_foreign(path)) {
             fs::create_dir_all(path.parent().unwrap_or(root_dir))?;
-            write_private(path, self.hosts_toml(name)?.as_bytes())?;
+            write_private(path, text.as_bytes())?;
         }
         let login = |host: &str| Some((host.to_owned(), self.config(host)?.auth.as_ref()?.entry()?));
         let logins: BTreeMap<String, Value> = self.hosts().filter_map(login).collect();
@@ -326,7 +355,7 @@ configs:
   https://private.example/v2: {auth: {identity_token: t}}
 ";
         let registries = Registries::parse(text.as_bytes()).unwrap();
-        let file = |name| registries.hosts_toml(name).unwrap().replace(MARK, "");
+        let file = |name| registries.hosts_files(name).unwrap()[0].1.replace(MARK, "");
         let mirror = "[host.\"http://localhost:5000\"]\ncapabilities = [\"pull\", \"resolve\"]\nskip_verify = true\n";
         assert_eq!(file("*"), format!("skip_verify = true\n{mirror}"));
         assert_eq!(file("exempt.example"), mirror);
@@ -343,12 +372,23 @@ configs:
     }
 
     #[test]
+    fn a_rewrite_applies_to_mirrors_but_not_to_the_registry() {
+        let text = b"mirrors: {a.example: {endpoint: [m.example, a.example/v2], rewrite: {x: z}}}";
+        let files = Registries::parse(text).unwrap().hosts_files("a.example").unwrap();
+        let alias = "rewrite-a.example-mirror.invalid";
+        let url = "\"https://m.example\"";
+        let of_alias = format!("{MARK}server = {url}\n[host.{url}]\ncapabilities = [\"pull\", \"resolve\"]\n");
+        let own = format!("{MARK}# rewrite: {}\n[host]\n", json!({"alias": alias, "rules": {"x": "z"}}));
+        assert_eq!(files, [(alias.to_owned(), of_alias), ("a.example".to_owned(), own)]);
+    }
+
+    #[test]
     fn a_faulty_file_is_refused() {
         for text in [
             "mirrors: {../x: }",
             "mirror: {}",
             "configs: {a: {tls: {insecure_skip_verify: maybe}}}",
-            "mirrors: {a: {rewrite: {x: y}}}",
+            "mirrors: {a: {rewrite: {'(': y}}}",
             "mirrors: {a: {endpoint: b}}",
         ] {
             assert!(Registries::parse(text.as_bytes()).is_err(), "{text}");

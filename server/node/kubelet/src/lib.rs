@@ -41,7 +41,7 @@ pub use host::machine::{default_address, hostname};
 pub use host::preflight::machine_problems;
 pub use host::program::is_installed;
 pub use node::shutdown::Shutdown;
-pub use registry::{CLUSTER_HOSTS_MARK, CLUSTER_LOGINS};
+pub use registry::{CLUSTER_HOSTS_MARK, CLUSTER_LOGINS, Rewrite};
 pub use server::{PortClient, PortStream, ServerTls};
 pub use server_pod_planner::spec::image::{endpoint_of, registry_at};
 

@@ -18,7 +18,7 @@ use super::config::{self, Images};
 use crate::cluster::events::ContainerEvents;
 use crate::cluster::uid;
 use crate::context::Context;
-use crate::cri::{AuthConfig, Image, ImageSpec};
+use crate::cri::{AuthConfig, Image, ImageSpec, SandboxConfig};
 use crate::host::files;
 use crate::registry;
 
@@ -92,24 +92,20 @@ impl Puller<'_> {
         Ok(record.admits(repository, &proofs))
     }
 
-    /// Tries each login that applies to the image, or none.
+    /// Pulls an image, and records which login it took.
     async fn pull(&self, name: &str, repository: &str) -> Result<Image> {
         let (Context { runtime, pull_records, .. }, begun) = (self.context, Instant::now());
-        let mut logins = self.logins(repository).await?.into_iter();
+        let logins = self.logins(repository).await?;
         self.events.normal("Pulling", &format!("Pulling image {name:?}"));
         // CRI-O chooses the signature policy by the pod's namespace.
         let sandbox = Box::new(config::sandbox(self.context, self.pod, 0)?);
-        let is_private = logins.as_slice().iter().any(|login| login.owner.is_some());
+        let is_private = logins.iter().any(|login| login.owner.is_some());
         let intent = is_private.then(|| pull_records.announce(name, uid(self.pod))).transpose()?;
-        let (id, login) = loop {
-            let login = logins.next();
-            match runtime.pull_image(name, login.clone().map(auth_config), &sandbox).await {
-                Ok(id) => break (id, login),
-                Err(_) if logins.len() > 0 => {}
-                Err(error) => {
-                    intent.map_or(Ok(()), |file| files::removed(fs::remove_file(file)))?;
-                    return Err(error);
-                }
+        let (id, login) = match Box::pin(self.download(name, repository, logins, &sandbox)).await {
+            Ok(pulled) => pulled,
+            Err(error) => {
+                intent.map_or(Ok(()), |file| files::removed(fs::remove_file(file)))?;
+                return Err(error);
             }
         };
         let image = runtime.image(&id).await?.context("the image was removed after its pull")?;
@@ -118,6 +114,48 @@ impl Puller<'_> {
         self.events
             .normal("Pulled", &format!("Successfully pulled image {name:?} in {took:.1?}. Image size: {size} bytes."));
         Ok(image)
+    }
+
+    /// Tries the mirrors with a rewrite, if there are any, and then the image's own name.
+    async fn download(
+        &self,
+        name: &str,
+        repository: &str,
+        logins: Vec<Login>,
+        sandbox: &SandboxConfig,
+    ) -> Result<(String, Option<Login>)> {
+        let Context { flags, runtime, .. } = self.context;
+        let Some(rewritten) = registry::rewritten(flags, repository) else {
+            return self.try_logins(name, logins, sandbox).await;
+        };
+        let mirror_logins = registry::with_cluster_logins(flags, &rewritten, Vec::new());
+        match self.try_logins(&registry::with_repository(name, &rewritten), mirror_logins, sandbox).await {
+            Ok((id, login)) => {
+                registry::rename(flags, runtime, &id, &rewritten, repository).await?;
+                Ok((id, login))
+            }
+            Err(error) => {
+                let pulled = self.try_logins(name, logins, sandbox).await;
+                pulled.with_context(|| format!("from the mirrors: {error:#}; from the registry"))
+            }
+        }
+    }
+
+    /// Tries each login, or none. Returns the image's id, and the login that worked.
+    async fn try_logins(
+        &self,
+        name: &str,
+        logins: Vec<Login>,
+        sandbox: &SandboxConfig,
+    ) -> Result<(String, Option<Login>)> {
+        let mut logins = logins.into_iter();
+        loop {
+            let login = logins.next();
+            match self.context.runtime.pull_image(name, login.clone().map(auth_config), sandbox).await {
+                Err(_) if logins.len() > 0 => {}
+                result => return Ok((result?, login)),
+            }
+        }
     }
 
     /// The logins for a repository: the pod's, the node's, those of credential providers, and the cluster's.

@@ -4,7 +4,6 @@
 //! login gets an attempt of its own, in which the other hosts are asked anonymously.
 
 use std::fs;
-use std::path::Path;
 
 use server_pod_planner::spec::image::{endpoint_of, registry_at};
 use server_pod_planner::spec::registry::{Keyring, Login};
@@ -21,9 +20,7 @@ pub const CLUSTER_HOSTS_MARK: &str =
 pub fn with_cluster_logins(flags: &Flags, repository: &str, mut own: Vec<Login>) -> Vec<Login> {
     let registry = repository.split_once('/').map_or(repository, |(host, _)| host);
     let endpoint = endpoint_of(registry);
-    // Another runtime does not read these files, and may send a mirror's login to the registry.
-    let hosts =
-        if flags.container_runtime_endpoint.is_none() { hosts_toml(&flags.root_dir, registry) } else { String::new() };
+    let hosts = hosts_toml(flags, registry);
     // An administrator's own file may put another server in the registry's place, which then needs the registry's login.
     if hosts.starts_with(CLUSTER_HOSTS_MARK) {
         for login in &mut own {
@@ -46,10 +43,14 @@ pub fn with_cluster_logins(flags: &Flags, repository: &str, mut own: Vec<Login>)
 }
 
 /// The file that containerd uses for a registry; empty when there is none.
-fn hosts_toml(root_dir: &Path, registry: &str) -> String {
+pub(super) fn hosts_toml(flags: &Flags, registry: &str) -> String {
+    // Another runtime does not read these files, and may send a mirror's login to the registry.
+    if flags.container_runtime_endpoint.is_some() {
+        return String::new();
+    }
     let without_colon = registry.rsplit_once(':').map(|(name, port)| format!("{name}_{port}_"));
     let names = without_colon.as_deref().into_iter().chain([registry, "_default"]);
-    let directory = names.map(|name| root_dir.join("certs.d").join(name)).find(|directory| directory.exists());
+    let directory = names.map(|name| flags.root_dir.join("certs.d").join(name)).find(|directory| directory.exists());
     directory.and_then(|directory| fs::read_to_string(directory.join("hosts.toml")).ok()).unwrap_or_default()
 }
 

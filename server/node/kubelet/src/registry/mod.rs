@@ -3,6 +3,7 @@
 mod cluster_logins;
 mod providers;
 mod pull_records;
+mod rewrite;
 
 use std::path::{Path, PathBuf};
 
@@ -12,6 +13,7 @@ use server_pod_planner::spec::registry::Keyring;
 pub use cluster_logins::{CLUSTER_HOSTS_MARK, CLUSTER_LOGINS, with_cluster_logins};
 pub use providers::Providers;
 pub use pull_records::PullRecords;
+pub use rewrite::{Rewrite, rename, rewritten, with_repository};
 
 /// The node's own logins: the first `config.json` in the kubelet's places, or else the first `.dockercfg`.
 pub fn node_keyring(root_dir: &Path) -> Keyring {
