@@ -416,11 +416,16 @@ class Volumes(Case):
         # The claim goes with the pod, and the database starts on an empty volume before anybody thinks of an undo.
         scaled = {"replicas": 0, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}
         self.kubectl("-n", "shop", "patch", "sts/db", "-p", json.dumps({"spec": scaled}))
+        nodes.until("/api/v1/namespaces/shop/persistentvolumeclaims", lambda found: not found["items"])
         nodes.until(node, lambda found: note in found["metadata"]["annotations"])
         self.kubectl("-n", "shop", "scale", "sts/db", "--replicas=1")
         self.kubectl("-n", "shop", "rollout", "status", "statefulset/db")
         [newer] = set(nodes.folder.glob("n?/var/lib/kubelet/local-volumes/*")) - {folder}
+        replaced = nodes.get(db)["metadata"]["uid"]
         check_undo("pvc/v-db-0")
+        nodes.until(node, lambda found: note not in found["metadata"]["annotations"])
+        # It leaves the API at once, and writes to its volume while it stops.
+        wait_for("the replaced pod to go", lambda: not any((nodes.folder / it / "var/lib/kubelet/pods" / replaced).exists() for it in NODES))
         self.kubectl("delete", f"pv/{newer.name}")
         self.assertTrue(any(newer.iterdir()))
         shutil.rmtree(newer)
@@ -571,7 +576,7 @@ class Images(Case):
 
     def test_a_compressed_archive_is_imported(self) -> None:
         nodes.shell("n1", """mkdir /run/packed; cd /run/packed; tar -xf /run/trireme/pause.tar; sed -i s,trireme/pause,packed, manifest.json
-            tar -czf /var/lib/packed.tar.gz *; mv /var/lib/packed.tar.gz /var/lib/kubelet/images""")
+            tar -czf /var/lib/packed.tar.gz *; mkdir -p /var/lib/kubelet/images; mv /var/lib/packed.tar.gz /var/lib/kubelet/images""")
         wait_for("the image", lambda: "localhost/packed:1" in nodes.shell("n1", f"{CTR} images list --quiet"), pause=0.5)
 
     def test_a_credential_provider_is_asked_once(self):
