@@ -1,26 +1,12 @@
 """The repairs of docs/operate as printed, on an installed cluster with a database whose rows must survive them."""
 
 import json
-import os
-import re
 import shlex
-import shutil
 
-import images
-from cluster import LAN, TREE
-from installation import REGISTRIES, InstallationCase
+from cluster import LAN
+from database import MANIFESTS, ROWS, DatabaseCase, printed
 from packages import run
 
-MANIFESTS = "/etc/trireme/manifests"
-DATABASE = """---
-{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data},
- spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
----
-{apiVersion: v1, kind: Pod, metadata: {name: db, annotations: {trireme.io/prune: 'false'}}, spec: {
- volumes: [{name: data, persistentVolumeClaim: {claimName: data}}],
- containers: [{name: db, image: 'a.example.test/redis:1', args: [--appendonly, 'yes', --appendfsync, always],
-               volumeMounts: [{name: data, mountPath: /data}]}]}}
-"""
 OTHERS = """---
 {apiVersion: v1, kind: Namespace, metadata: {name: kept}}
 ---
@@ -30,44 +16,9 @@ OTHERS = """---
 ---
 {apiVersion: v1, kind: ConfigMap, metadata: {name: pruned}}
 """
-ROWS = [str(number) for number in range(100)]
-# The status of a shell whose child got SIGKILL.
-KILLED = 137
 
 
-def printed(page: str, heading: str) -> str:
-    """The first block for an installed machine below a heading."""
-    section = (TREE / "docs/operate" / page).read_text().split(f"## {heading}\n")[1]
-    return section.split("```sh systemd\n")[1].split("```")[0].strip()
-
-
-class Repairs(InstallationCase):
-    def install_database(self, program: str = "trireme") -> None:
-        images.build("redis")
-        self.on("m1", "cat >/tmp/registries.yaml", REGISTRIES)
-        self.on("m1", f"{program} install {self.machines.install_flags} --registries=/tmp/registries.yaml")
-        self.on("m1", f"cat >{MANIFESTS}/db.yaml", DATABASE)
-        self.passes("m1", "kubectl exec db -- redis-cli ping")
-        self.on("m1", f"kubectl exec db -- redis-cli rpush rows {' '.join(ROWS)}")
-
-    def check_rows(self) -> None:
-        """Has the database read them from its volume."""
-        self.on("m1", "kill -9 $(pgrep redis-server) || true")
-        self.passes("m1", "kubectl exec db -- redis-cli ping | grep PONG")
-        self.assertEqual(self.on("m1", "kubectl exec db -- redis-cli lrange rows 0 -1").split(), ROWS)
-
-    def join_command(self, master: str, command: str) -> str:
-        return str(re.findall(r"trireme install .*", self.on(master, command))[0])
-
-    def kill_and_repeat(self, machine: str, command: str) -> None:
-        """Kills a command after its first line of output, the next run after its second, and so on, until one ends by itself."""
-        for lines in range(1, 30):
-            done = self.attempt(machine, f"""rm -f /tmp/steps; mkfifo /tmp/steps; {command} >/tmp/steps &
-                if [ $(head -n {lines} /tmp/steps | wc -l) = {lines} ]; then kill -9 $! || true; fi; wait $!""")
-            if done.returncode != KILLED:
-                break
-        self.assertEqual(done.returncode, 0, done.stderr)
-
+class Repairs(DatabaseCase):
     def decline(self, machine: str, command: str, *losses: str) -> None:
         said = self.attempt(machine, f"script --quiet --command {shlex.quote(command)} /dev/null", "n\n").stdout
         for part in (*losses, "Continue? [y/N]", "nothing was changed"):
@@ -178,10 +129,6 @@ class Repairs(InstallationCase):
         self.assertIn("system:node:m1", self.on("spare", "trireme certs revocations"))
         self.passes("spare", f"kubectl exec db -- redis-cli llen rows | grep -x {len(ROWS)}")
 
-    def wait_for_three_members(self, master: str) -> None:
-        roles = "trireme cluster status -o json | grep '\"role\"' | cut -d'\"' -f4 | sort | xargs"
-        self.passes(master, f"{roles} | grep -x 'leader voter voter'")
-
     def test_a_master_cannot_take_the_name_of_a_node(self) -> None:
         self.power_on("m1", "m2")
         self.on("m1", "trireme install --no-node")
@@ -190,6 +137,33 @@ class Repairs(InstallationCase):
         self.fails("m2", f"{self.join_command('m1', 'trireme cluster add')} {self.machines.install_flags}", "already has a node named m2")
         self.on("m2", f"{self.join_command('m1', 'trireme cluster add --name other')} --no-node")
         self.passes("m1", "trireme cluster status >/tmp/members; grep ^other /tmp/members; ! grep ^m2 /tmp/members")
+
+    def test_cloned_disks_leave_their_originals_alone(self) -> None:
+        self.power_on("m1", "m2", "m3", "n1")
+        self.install_database()
+        for name in ("m2", "m3"):
+            self.on(name, f"{self.join_command('m1', 'trireme cluster add')} --no-node")
+        self.on("n1", f"{self.join_command('m1', 'trireme cluster add-node')} {self.machines.install_flags}")
+        self.wait_for_three_members("m1")
+        identities = """trireme cluster status -o json | grep -iE '"(id|.*address)"'; trireme certs revocations
+            kubectl get nodes -o jsonpath='{..metadata.uid} {..addresses}'"""
+        before = self.on("m2", identities)
+        for original, address, refusal in (("m1", "172.31.0.21", "m1 is alive"), ("n1", "172.31.0.22", "no link of this machine has")):
+            clone = f"{original}-clone"
+            self.machines.cut_power(original)
+            run("cp", "--archive", self.machines.folder / original, self.machines.folder / clone)
+            self.machines.boot_systemd(original)
+            self.passes("m2", f"kubectl get --raw /api/v1/nodes/{original}/proxy/healthz")
+            self.machines.addresses[clone] = address
+            self.machines.boot_systemd(clone)
+            self.passes(clone, f"journalctl --unit='trireme-*' | grep '{refusal}'")
+            self.on(clone, "! pgrep redis-server")
+            self.assertEqual(self.on("m2", identities), before)
+            self.fails(clone, f"trireme install --address={address}", f"may be a clone of {original}")
+            self.on(clone, "trireme uninstall --force")
+        self.assertEqual(self.on("m2", identities), before)
+        self.wait_for_three_members("m1")
+        self.check_rows()
 
     def test_rotations_and_a_reinstallation_are_killed_and_repeated(self) -> None:
         self.power_on("m1")
@@ -210,17 +184,8 @@ class Repairs(InstallationCase):
         self.check_rows()
 
     def test_an_interrupted_upgrade_from_41ced11_is_completed(self) -> None:
-        given = [path for path in os.environ.get("TRIREME_RELEASES", "").split(":") if "41ced11" in path]
-        archive = TREE / "../shared/released/41ced11/trireme.zst"
-        if not given and not archive.exists():
-            self.skipTest("TRIREME_RELEASES does not have 41ced11")
         self.power_on("m1")
-        old = self.machines.folder / "media/old"
-        if given:
-            shutil.copy(given[0], old)
-        else:
-            run("zstd", "--decompress", archive, "-o", old)
-        old.chmod(0o755)
+        self.provide_last_release()
         # That release stores the certificate of this name under a shorter one.
         self.on("m1", "hostname m1.example.test")
         self.install_database("old")

@@ -7,8 +7,9 @@ import time
 from pathlib import Path
 
 from cluster import LAN
-from installation import REGISTRIES, TRACES, VIRTUAL, InstallationCase
-from packages import cached, run
+from database import DatabaseCase
+from installation import REGISTRIES, TRACES, VIRTUAL
+from packages import cached, run, unpack
 
 # What a restore may take and lose. SLOW=3 triples the former on an overloaded machine.
 SERVING_LIMIT_S = 30 * int(os.environ.get("SLOW", "1"))
@@ -33,7 +34,7 @@ def seaweedfs() -> str:
     return shutil.which("weed") or str(cached("seaweedfs", install) / "prefix/bin/weed")
 
 
-class Restore(InstallationCase):
+class Restore(DatabaseCase):
     def test_three_lost_masters_return_from_a_directory(self) -> None:
         self.power_on("m1", "m2", "m3", "n1")
         key = self.install_cluster("trireme install")
@@ -45,12 +46,7 @@ class Restore(InstallationCase):
 
     def test_three_lost_masters_return_from_s3(self) -> None:
         self.power_on("m1", "m2", "m3", "n1")
-        store = self.machines.folder / "store"
-        store.mkdir()
-        self.machines.define("s3", "lan", "env", *S3_KEYS, seaweedfs(), "server", "-s3", f"-ip={LAN}", f"-dir={store}",
-                             "-master.volumeSizeLimitMB=64", "-volume.max=32")
-        self.passes("n1", f"curl --fail -X PUT --aws-sigv4 aws:amz:us-east-1:s3 --user trireme:trireme-secret"
-                    f" -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' {S3_URL}/backups")
+        self.start_s3()
         install = "trireme install --server-setting=backup-to=s3://backups/shop"
         self.fails("m1", f"{install} --no-node", "AWS_ACCESS_KEY_ID")
         variables = " ".join([*S3_KEYS, f"AWS_ENDPOINT_URL={S3_URL}"])
@@ -59,6 +55,62 @@ class Restore(InstallationCase):
         self.lose_masters(new_address="172.31.0.20")
         self.restore(f"{variables} trireme install --restore=s3://backups/shop", key)
         self.passes("new", f"test $({variables} trireme snapshot list s3://backups/shop 2>&1 | grep -c ^continuous) = 2")
+
+    def start_s3(self) -> None:
+        store = self.machines.folder / "store"
+        store.mkdir()
+        self.machines.define("s3", "lan", "env", *S3_KEYS, seaweedfs(), "server", "-s3", f"-ip={LAN}", f"-dir={store}",
+                             "-master.volumeSizeLimitMB=64", "-volume.max=32")
+        self.passes("m1", f"curl --fail -X PUT --aws-sigv4 aws:amz:us-east-1:s3 --user trireme:trireme-secret"
+                    f" -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' {S3_URL}/backups")
+
+    def test_pulls_backups_and_a_restore_pass_a_proxy(self) -> None:
+        self.power_on("m1")
+        self.start_s3()
+        settings = self.machines.folder / "tinyproxy.conf"
+        settings.write_text(f"Listen {LAN}\nPort 3128\nBasicAuth jane secret\n")
+        tinyproxy = cached("tinyproxy", lambda root: unpack("tinyproxy-bin", root)) / "usr/bin/tinyproxy"
+        self.machines.define("proxy", "lan", tinyproxy, "-d", "-c", settings)
+        self.passes("m1", f"curl {LAN}:3128")
+        rule = f"ip daddr {LAN} tcp dport != 3128 reject"
+        self.on("m1", f"/media/runtime/bin/nft 'table ip wall {{ chain c {{ type filter hook output priority 0; {rule}; }}; }}'")
+        self.fails("m1", f"curl {S3_URL}", "connect")
+        proxy = f"http://jane:secret@{LAN}:3128"
+        trireme = " ".join([*S3_KEYS, f"AWS_ENDPOINT_URL={S3_URL} HTTP_PROXY={proxy} HTTPS_PROXY={proxy} trireme"])
+        self.install_database(trireme)
+        self.on("m1", f"{trireme} install --server-setting backup-to=s3://backups/shop")
+        self.wait_for_backup("m1", f"{trireme} snapshot list s3://backups/shop")
+        self.on("m1", "systemctl stop trireme-server; mv /var/lib/trireme /var/lib/trireme.old")
+        self.on("m1", f"{trireme} install --restore s3://backups/shop")
+        self.check_rows()
+
+    def test_a_master_with_pods_is_restored_and_gets_more_masters(self) -> None:
+        self.power_on("m1", "m2", "m3")
+        self.install_database()
+        restore, success = f"trireme install --restore {BACKUPS}", "The cluster is restored"
+        # Only the backup may bring the database back.
+        container = self.on("m1", "rm /etc/trireme/manifests/db.yaml; pgrep redis-server")
+        self.wait_for_backup("m1")
+        self.on("m1", "systemctl stop trireme-server; mv /var/lib/trireme /var/lib/trireme.old")
+        self.kill_and_repeat("m1", restore, success)
+        self.on("m1", "kubectl run later --image=a.example.test/nginx:1; kubectl wait pod later --for=condition=Ready --timeout=2m")
+        self.assertEqual(self.on("m1", "pgrep redis-server"), container)
+        self.wait_for_backup("m1")
+
+        key = self.on("m1", "trireme snapshot recovery-key")
+        saved = self.on("m1", f"systemctl stop trireme-server; tar -cz {BACKUPS} /var/lib/kubelet/local-volumes | base64")
+        self.machines.cut_power("m1")
+        self.machines.addresses["new"] = self.machines.addresses["m1"]
+        self.machines.boot_systemd("new")
+        self.on("new", "hostname m1; base64 -d | tar -xzC /", saved)
+        self.on("new", "cat >recovery.key", key)
+        self.kill_and_repeat("new", f"{restore} --recovery-key recovery.key {self.machines.install_flags}", success)
+        for name in ("m2", "m3"):
+            self.on(name, f"{self.join_command('new', 'trireme cluster add')} --no-node")
+        self.wait_for_three_members("m3")
+        self.check_rows("new")
+        self.machines.cut_power("new")
+        self.passes("m2", "kubectl annotate pod later --overwrite written=without-the-first")
 
     def install_cluster(self, command: str) -> str:
         """Installs three masters, and a node with a pod and a writer. Returns the recovery key."""
@@ -145,7 +197,7 @@ class Restore(InstallationCase):
         self.on("m3", f"{restore} --without-secrets; kubectl get configmap kept; grep 10.77.0.0 /etc/trireme/server.yaml")
         self.fails("m3", "kubectl get secret db", "NotFound")
 
-    def wait_for_backup(self, name: str) -> None:
+    def wait_for_backup(self, name: str, listing: str = f"trireme snapshot list {BACKUPS}") -> None:
         write = """echo '{"metadata": {"generateName": "mark-"}}' | kubectl create --raw /api/v1/namespaces/default/configmaps -f -"""
         revision = re.findall(r'"resourceVersion":"(\d+)"', self.on(name, write))[0]
-        self.passes(name, f"trireme snapshot list {BACKUPS} 2>&1 | awk '/^continuous/ && $NF >= {revision}' | grep .")
+        self.passes(name, f"{listing} 2>&1 | awk '/^continuous/ && $NF >= {revision}' | grep .")
