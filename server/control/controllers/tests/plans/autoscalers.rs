@@ -111,6 +111,30 @@ fn custom_metrics_are_read_in_the_version_that_is_registered() {
 }
 
 #[test]
+fn cycle_without_a_measurement_clears_the_old_metrics() {
+    for (replicas, has_rival, warnings) in
+        [(0, false, &[][..]), (4, true, &["AmbiguousSelector", "FailedComputeMetricsReplicas"][..])]
+    {
+        let autoscaler = Autoscaler { replicas, ..Autoscaler::new(&[], Value::Null) };
+        let mut objects = autoscaler.objects();
+        objects.last_mut().unwrap().1["status"] = json!({"currentMetrics": [{"type": "Resource"}]});
+        if has_rival {
+            let rival =
+                json!({"metadata": {"name": "rival", "namespace": "n", "uid": "rival"}, "spec": autoscaler.spec});
+            objects.push(("autoscaling/horizontalpodautoscalers/n/rival".to_owned(), rival));
+        }
+        let intents =
+            plan("horizontal-pod-autoscaler", &view(&objects), &Key::new("n", "web"), &autoscaler.now).intents;
+        let [events @ .., Intent::PatchStatus { patch, .. }] = &intents[..] else { panic!("{intents:?}") };
+        assert_eq!(patch["status"].get("currentMetrics"), Some(&Value::Null));
+        assert_eq!(events.len(), warnings.len(), "{events:?}");
+        for (event, reason) in events.iter().zip(warnings) {
+            assert!(format!("{event:?}").contains(reason), "{event:?}");
+        }
+    }
+}
+
+#[test]
 fn doubt_argues_against_a_change() {
     for (why, metrics, usage, expected) in [
         ("no doubt", &[cpu()][..], &["10m"; 4][..], 1),

@@ -95,6 +95,15 @@ fn a_new_size_is_spread_over_what_is_there_before_anything_rolls() {
 }
 
 #[test]
+fn pause_keeps_the_bounds_of_a_lone_replica_set() {
+    let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 2, "maxUnavailable": 0}});
+    let paused = deployment(3, "a", json!({"paused": true, "strategy": strategy}));
+    for (size, desired, expected) in [(3, 3, &[][..]), (3, 4, &["a 3"][..]), (2, 3, &["a 3"][..])] {
+        assert_eq!(sizes(&[paused.clone(), set("a", size, desired, json!({}))]), expected, "{size} of {desired}");
+    }
+}
+
+#[test]
 fn a_new_replica_set_is_told_of_with_its_size() {
     let found = planned(&[deployment(3, "a", json!({}))]);
     let [Intent::Create { object, .. }, Intent::Event { message, .. }, Intent::PatchStatus { patch, .. }] = &found[..]

@@ -48,9 +48,22 @@ fn pods_with_finalizers_fail_before_their_deletion() {
     check(pod("Running", &[], false), &["deleted"]);
     check(pod("Running", &["a"], false), &["\"Failed\""]);
     check(pod("Failed", &["a"], false), &["deleted"]);
+    // No kubelet ends its grace period.
+    check(pod("Failed", &["a"], true), &["deleted"]);
     // Only its finalizers keep it.
-    check(pod("Failed", &["a"], true), &[]);
+    let mut forced = pod("Failed", &["a"], true);
+    forced.1["metadata"]["deletionGracePeriodSeconds"] = 0.into();
+    check(forced, &[]);
     check(pod("Failed", &[], true), &["deleted"]);
+}
+
+#[test]
+fn failed_status_names_the_generation_of_the_pod() {
+    let mut held = pod("Running", &["a"], false);
+    held.1["metadata"]["generation"] = 3.into();
+    let intents = after_waiting(held, 40);
+    let [Intent::PatchStatus { patch, .. }] = &intents[..] else { panic!("{intents:?}") };
+    assert_eq!(patch["status"]["observedGeneration"], json!(3));
 }
 
 #[test]

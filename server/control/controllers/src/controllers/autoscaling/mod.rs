@@ -200,7 +200,8 @@ fn selected_pods<'a>(
         ),
     };
     status.condition(SCALING_ACTIVE, false, reason, &message);
-    status.warn(reason, message);
+    status.warn(reason, message.clone());
+    status.warn("FailedComputeMetricsReplicas", message);
     None
 }
 

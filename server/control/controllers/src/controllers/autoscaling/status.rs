@@ -2,7 +2,7 @@
 
 use api_kinds::equality::same;
 use api_types::autoscaling::{
-    HorizontalPodAutoscaler, HorizontalPodAutoscalerCondition, HorizontalPodAutoscalerStatus,
+    HorizontalPodAutoscaler, HorizontalPodAutoscalerCondition, HorizontalPodAutoscalerStatus, MetricStatus,
 };
 use api_types::{ConditionStatus, Time, View, typed};
 
@@ -46,9 +46,10 @@ impl<'a> Status<'a> {
         self.warnings.push(self.autoscaler.warning(reason, message));
     }
 
-    /// Records the current size of the workload.
+    /// Records the current size of the workload. A cycle that measures nothing shows no metrics.
     pub(super) fn found_scale(&mut self, replicas: i64) {
         self.fields.set_current_replicas((replicas > 0).then_some(replicas));
+        self.fields.set_current_metrics(None::<Vec<MetricStatus>>);
         let message = "the HPA controller was able to get the target's current scale";
         self.condition(ABLE_TO_SCALE, true, "SucceededGetScale", message);
     }

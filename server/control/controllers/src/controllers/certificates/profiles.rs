@@ -45,15 +45,50 @@ fn check_reserved_names(request: &CertificateRequest) -> Result<(), String> {
 }
 
 fn check_kubelet(request: &CertificateRequest, is_serving: bool) -> Result<(), &'static str> {
-    let is_address = |name: &AlternativeName| matches!(name, AlternativeName::Dns(_) | AlternativeName::Ip(_));
-    match &request.alternative_names[..] {
-        _ if request.organizations != ["system:nodes"] => Err("subject organization is not system:nodes"),
-        _ if !request.common_name.starts_with("system:node:") => {
-            Err("subject common name does not begin with system:node:")
+    if request.organizations != ["system:nodes"] {
+        return Err("subject organization is not system:nodes");
+    }
+    if !request.common_name.starts_with("system:node:") {
+        return Err("subject common name does not begin with system:node:");
+    }
+    check_alternative_names(&request.alternative_names, is_serving)
+}
+
+/// A kubelet's serving certificate names hosts and addresses, and its client certificate names nothing.
+fn check_alternative_names(names: &[AlternativeName], is_serving: bool) -> Result<(), &'static str> {
+    if is_serving && !names.iter().any(|name| matches!(name, AlternativeName::Dns(_) | AlternativeName::Ip(_))) {
+        return Err("DNS or IP subjectAltName is required");
+    }
+    names.iter().try_for_each(|name| match name {
+        AlternativeName::Dns(_) | AlternativeName::Ip(_) if is_serving => Ok(()),
+        AlternativeName::Dns(_) => Err("DNS subjectAltNames are not allowed"),
+        AlternativeName::Ip(_) => Err("IP subjectAltNames are not allowed"),
+        AlternativeName::Email(_) => Err("Email subjectAltNames are not allowed"),
+        AlternativeName::Uri(_) => Err("URI subjectAltNames are not allowed"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_names_the_type_of_the_alternative_name() {
+        let dns = || AlternativeName::Dns("a.example".to_owned());
+        let ip = || AlternativeName::Ip([192, 0, 2, 1].into());
+        let email = || AlternativeName::Email("a@example.com".to_owned());
+        let uri = || AlternativeName::Uri("spiffe://a.example".to_owned());
+        for (names, is_serving, expected) in [
+            (vec![], false, Ok(())),
+            (vec![dns()], false, Err("DNS subjectAltNames are not allowed")),
+            (vec![ip()], false, Err("IP subjectAltNames are not allowed")),
+            (vec![dns(), ip()], true, Ok(())),
+            (vec![], true, Err("DNS or IP subjectAltName is required")),
+            (vec![email()], true, Err("DNS or IP subjectAltName is required")),
+            (vec![dns(), email()], true, Err("Email subjectAltNames are not allowed")),
+            (vec![ip(), uri()], true, Err("URI subjectAltNames are not allowed")),
+        ] {
+            assert_eq!(check_alternative_names(&names, is_serving), expected, "{names:?}");
         }
-        [] if is_serving => Err("DNS or IP subjectAltName is required"),
-        [_, ..] if !is_serving => Err("subjectAltNames are not allowed"),
-        names if !names.iter().all(is_address) => Err("Email and URI subjectAltNames are not allowed"),
-        _ => Ok(()),
     }
 }

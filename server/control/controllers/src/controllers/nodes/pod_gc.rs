@@ -85,9 +85,10 @@ fn collect(view: &View, pod: &Pod, why: Abandoned, now: &Now) -> Option<Intent> 
             status = pod_disruption::status_with(view, pod, condition, now);
         }
         status.set_phase(PodPhase::Failed);
+        status.set_observed_generation(pod.meta.generation);
         return Some(Intent::merge_status::<core::Pod>(&pod.meta, status));
     }
-    if is_held && pod.meta.deleting { None } else { Some(force_delete(pod)) }
+    if is_held && pod.is_force_deleted { None } else { Some(force_delete(pod)) }
 }
 
 fn trim_finished(view: &View, _: &Key, now: &Now) -> Plan {

@@ -15,6 +15,7 @@ pub(super) fn scale(deployment: &Deployment, versions: &[Version], current: Opti
     let sizes: Vec<Size> = versions.iter().map(Size::of).collect();
     let resized = scaling::resized(deployment, versions, current);
     let is_scaling = resized.is_some();
+    let is_spread = sizes.iter().filter(|size| size.requested > 0).count() > 1;
     let next = match (resized, deployment.rolling, current) {
         (Some(sizes), ..) => sizes,
         (None, None, current) => recreate(deployment, versions, &sizes, current),
@@ -23,7 +24,11 @@ pub(super) fn scale(deployment: &Deployment, versions: &[Version], current: Opti
     };
     for (version, replicas) in versions.iter().zip(next) {
         // The annotations keep the bounds under which a set got its size, also after a change of the strategy.
-        if is_scaling || replicas != version.set.replicas || version.set.annotation(DESIRED).is_none() {
+        let is_outdated = match version.set.annotation(DESIRED) {
+            Some(desired) => is_scaling && (is_spread || desired.parse() != Ok(deployment.replicas)),
+            None => true,
+        };
+        if is_outdated || replicas != version.set.replicas {
             resize(deployment, version, replicas, plan);
         }
     }
