@@ -233,7 +233,7 @@ impl Client {
         body: Bytes,
     ) -> BoxFuture<'a, Result<Answer, Error>> {
         Box::pin(async move {
-            let mut last = Error::Broken("there is no endpoint".to_owned());
+            let mut last = Error::Broken("no API server is configured".to_owned());
             for attempt in 0..ATTEMPTS {
                 if attempt > 0 {
                     tokio::time::sleep(PAUSE).await;
@@ -301,7 +301,7 @@ impl Client {
         }
         let mut fallbacks = self.inner.fallbacks.borrow().clone();
         fallbacks.retain(|master| !self.inner.endpoints.contains(master));
-        let mut last = Error::Broken("there is no endpoint".to_owned());
+        let mut last = Error::Broken("no API server is configured".to_owned());
         let mut lists = [&self.inner.endpoints, &fallbacks];
         lists.rotate_left(fallbacks_first.into());
         for endpoints in lists {

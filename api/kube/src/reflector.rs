@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use api_json::Value;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -12,6 +13,8 @@ use crate::{Client, Error};
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 /// The longest pause: a node notices within this that the masters are back.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Objects in one page of a list, as in client-go.
+const PAGE_SIZE: usize = 500;
 /// Changes that wait for the reader. With more, the watch is held back by flow control.
 const BUFFER: usize = 64;
 
@@ -78,7 +81,8 @@ impl Cursor {
                 self.recover(&error);
             }
             pause = if self.version == before { (pause * 2).min(PAUSE_MAX) } else { PAUSE_MIN };
-            tokio::time::sleep(pause).await;
+            // Jitter keeps the nodes that lost one master from all returning at once.
+            tokio::time::sleep(rand::random_range(pause / 2..=pause)).await;
         }
     }
 
@@ -93,23 +97,39 @@ impl Cursor {
         }
     }
 
+    fn path_with(&self, query: &str) -> String {
+        let separator = if self.path.contains('?') { '&' } else { '?' };
+        format!("{}{separator}{query}", self.path)
+    }
+
+    /// Lists the collection in pages. The version is set only with the last page, so a failed list starts again.
+    async fn list(&mut self) -> Result<Vec<Value>, Error> {
+        let first = self.path_with(&format!("limit={PAGE_SIZE}"));
+        let mut page = self.client.get(&first).await?;
+        let mut items = items_of(&page);
+        while let Some(token) = page["metadata"]["continue"].as_str().filter(|token| !token.is_empty()) {
+            let next = format!("{first}&continue={}", utf8_percent_encode(token, NON_ALPHANUMERIC));
+            page = match self.client.get(&next).await {
+                // The list's revision is compacted. That could happen to every attempt in pages.
+                Err(error) if error.code() == 410 => {
+                    items.clear();
+                    self.client.get(&self.path).await?
+                }
+                page => page?,
+            };
+            items.extend(items_of(&page));
+        }
+        self.version = version_of(&page);
+        Ok(items)
+    }
+
     async fn follow(&mut self) -> Result<(), Error> {
         if self.version.is_none() {
-            let list = self.client.get(&self.path).await?;
-            self.version = version_of(&list);
-            let mut items = list["items"].as_array().map(|items| items.to_vec()).unwrap_or_default();
-            // Items of built-in kinds do not say their type. With it, an object is the same in a list and in an event.
-            if let Some(kind) = list["kind"].as_str().and_then(|kind| kind.strip_suffix("List")) {
-                for item in items.iter_mut().filter(|item| item.is_object() && item["kind"].is_null()) {
-                    item["kind"] = kind.into();
-                    item["apiVersion"] = list["apiVersion"].clone();
-                }
-            }
+            let items = self.list().await?;
             let _ = self.sender.send(Change::Replaced(items)).await;
         }
-        let (path, version) = (&self.path, self.version.as_deref().unwrap_or_default());
-        let separator = if path.contains('?') { '&' } else { '?' };
-        let path = format!("{path}{separator}watch=true&allowWatchBookmarks=true&resourceVersion={version}");
+        let version = self.version.as_deref().unwrap_or_default();
+        let path = self.path_with(&format!("watch=true&allowWatchBookmarks=true&resourceVersion={version}"));
         let mut watch = self.client.watch(&path).await?;
         while let Some(mut event) = watch.next().await? {
             let object = event["object"].take();
@@ -128,6 +148,18 @@ impl Cursor {
         }
         Ok(())
     }
+}
+
+fn items_of(list: &Value) -> Vec<Value> {
+    let mut items = list["items"].as_array().map(|items| items.to_vec()).unwrap_or_default();
+    // Items of built-in kinds do not say their type. With it, an object is the same in a list and in an event.
+    if let Some(kind) = list["kind"].as_str().and_then(|kind| kind.strip_suffix("List")) {
+        for item in items.iter_mut().filter(|item| item.is_object() && item["kind"].is_null()) {
+            item["kind"] = kind.into();
+            item["apiVersion"] = list["apiVersion"].clone();
+        }
+    }
+    items
 }
 
 fn version_of(object: &Value) -> Option<String> {

@@ -24,6 +24,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 /// Only a failing test waits for so long.
 const PATIENCE: Duration = Duration::from_secs(60);
 const PODS: &str = "/api/v1/pods";
+const FIRST_PAGE: &str = "/api/v1/pods?limit=500";
 
 type Chunk = io::Result<Frame<Bytes>>;
 type Call = (String, oneshot::Sender<Response<StreamBody<UnboundedReceiverStream<Chunk>>>>);
@@ -75,8 +76,12 @@ impl Master {
     }
 
     async fn list(&mut self, version: &str, items: &[Value]) {
-        let list = json!({"metadata": {"resourceVersion": version}, "items": items.to_vec()});
-        self.answer(PODS, 200).await.send(&list.to_string());
+        self.page(FIRST_PAGE, version, items, "").await;
+    }
+
+    async fn page(&mut self, path: &str, version: &str, items: &[Value], token: &str) {
+        let list = json!({"metadata": {"resourceVersion": version, "continue": token}, "items": items.to_vec()});
+        self.answer(path, 200).await.send(&list.to_string());
     }
 
     async fn watch(&mut self, version: &str, code: u16) -> Body {
@@ -145,8 +150,32 @@ async fn a_watch_keeps_the_selector_of_its_list() {
     let mut master = Master::start().await;
     let path = format!("{PODS}?fieldSelector=spec.nodeName%3Dn");
     let _reflector = Reflector::new(&client(&[&master]), &path);
-    master.answer(&path, 200).await.send(r#"{"metadata": {"resourceVersion": "5"}}"#);
+    master.answer(&format!("{path}&limit=500"), 200).await.send(r#"{"metadata": {"resourceVersion": "5"}}"#);
     master.answer(&format!("{path}&watch=true&allowWatchBookmarks=true&resourceVersion=5"), 200).await;
+}
+
+#[tokio::test]
+async fn the_pages_of_a_list_are_one_change() {
+    let mut master = Master::start().await;
+    let mut reflector = Reflector::new(&client(&[&master]), PODS);
+    master.page(FIRST_PAGE, "5", &[pod("a", "3")], "x&y").await;
+    master.page(&format!("{FIRST_PAGE}&continue=x%26y"), "5", &[], "z").await;
+    master.page(&format!("{FIRST_PAGE}&continue=z"), "5", &[pod("b", "4")], "").await;
+    assert_eq!(next(&mut reflector).await, Change::Replaced(vec![pod("a", "3"), pod("b", "4")]));
+    master.watch("5", 200).await;
+}
+
+#[tokio::test]
+async fn a_failed_page_discards_the_earlier_ones() {
+    for (code, retry) in [(410, PODS), (429, FIRST_PAGE), (504, FIRST_PAGE)] {
+        let mut master = Master::start().await;
+        let mut reflector = Reflector::new(&client(&[&master]), PODS);
+        master.page(FIRST_PAGE, "5", &[pod("a", "3")], "x").await;
+        master.answer(&format!("{FIRST_PAGE}&continue=x"), code).await;
+        master.page(retry, "9", &[pod("b", "8")], "").await;
+        assert_eq!(next(&mut reflector).await, Change::Replaced(vec![pod("b", "8")]));
+        master.watch("9", 200).await;
+    }
 }
 
 #[tokio::test]
@@ -232,7 +261,7 @@ async fn requests_and_watches_leave_an_unready_master() {
     let masters = async {
         let _held = cut_off.calls.recv().await;
         cut_off.answer("/readyz", 500).await;
-        healthy.list("7", &[]).await;
+        healthy.page(PODS, "7", &[], "").await;
     };
     let (list, ()) = tokio::join!(client.get(PODS), masters);
     assert_eq!(list.unwrap()["metadata"]["resourceVersion"], "7");
@@ -247,8 +276,8 @@ async fn requests_that_fail_together_advance_by_one_master() {
     let masters = async {
         cut_off.answer(PODS, 503).await;
         cut_off.answer(PODS, 503).await;
-        healthy.list("7", &[]).await;
-        healthy.list("7", &[]).await;
+        healthy.page(PODS, "7", &[], "").await;
+        healthy.page(PODS, "7", &[], "").await;
     };
     let (first, second, ()) = tokio::join!(client.get(PODS), client.get(PODS), masters);
     assert_eq!(first.unwrap(), second.unwrap());
