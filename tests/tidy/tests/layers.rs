@@ -1,5 +1,7 @@
 //! Who may use whom.
 
+use std::path::Path;
+
 use serde_json::Value;
 
 /// Crates that only one of ours may depend on (DESIGN: sole owners), outside of tests.
@@ -77,6 +79,40 @@ fn every_crate_uses_only_the_layers_it_declares() {
         for dependency in dependencies(package) {
             if ours.contains(&dependency) && !may.contains(&dependency) {
                 findings.push(format!("{name} uses {dependency}, which its layer does not allow"));
+            }
+        }
+    }
+    assert!(findings.is_empty(), "{findings:#?}");
+}
+
+/// The row and column of the box that contains `path` in the architecture's picture of the groups.
+fn group_of(picture: &str, path: &Path) -> Option<(usize, usize)> {
+    picture.lines().enumerate().find_map(|(row, line)| {
+        let (boxes, _comment) = line.strip_prefix('│')?.rsplit_once('│')?;
+        let column = boxes.split('│').position(|names| names.split(',').any(|name| path.starts_with(name.trim())))?;
+        Some((row, column))
+    })
+}
+
+#[test]
+fn groups_depend_only_on_lower_rows_of_the_picture() {
+    let root = tests_tidy::root();
+    let picture = std::fs::read_to_string(root.join("docs/ARCHITECTURE.md")).unwrap();
+    let metadata = tests_tidy::metadata();
+    let mut product = Vec::new();
+    for package in packages(&metadata) {
+        let manifest = Path::new(package["manifest_path"].as_str().unwrap());
+        let path = manifest.strip_prefix(metadata["workspace_root"].as_str().unwrap()).unwrap();
+        if !path.starts_with("tests") && !path.starts_with("jepsen") {
+            let group = group_of(&picture, path).unwrap_or_else(|| panic!("{} is in no group", path.display()));
+            product.push((package["name"].as_str().unwrap(), group, dependencies(package)));
+        }
+    }
+    let mut findings = Vec::new();
+    for (name, group, uses) in &product {
+        for (other, other_group, _) in &product {
+            if uses.contains(other) && other_group != group && other_group.0 <= group.0 {
+                findings.push(format!("{name} uses {other}, which is above or beside it"));
             }
         }
     }
