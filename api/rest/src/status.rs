@@ -459,8 +459,10 @@ impl Status {
             Refusal::Exists { .. } => Self::already_exists(kind, name),
             Refusal::NotFound => Self::not_found(kind, name),
             Refusal::Conflict { .. } => Self::modified(kind, name),
-            Refusal::StaleEpoch { .. } => Self::conflict(kind, name, "the epoch of the manager that asked is over")
-                .of_write(WriteFailure::StaleEpoch),
+            Refusal::StaleEpoch { .. } => {
+                Self::conflict(kind, name, "the request is from the controllers of a former leader")
+                    .of_write(WriteFailure::StaleEpoch)
+            }
             Refusal::OutcomeUnknown => Self::timeout("the outcome of the request is unknown: it may have been applied")
                 .of_write(WriteFailure::OutcomeUnknown),
             other => Self::internal(other),

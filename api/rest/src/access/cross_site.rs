@@ -19,7 +19,7 @@ const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 
 /// The refusal of a write or an upgrade which another origin's page has made.
 pub fn cross_site_refusal(request: &Request) -> Option<Response> {
-    let message = "a page of another origin may neither write nor open a WebSocket";
+    let message = "cross-origin requests must not write or open a WebSocket";
     is_forged(request).then(|| Status::not_authorized(message.to_owned()).into_response())
 }
 

@@ -93,7 +93,8 @@ fn check_held(api: &Api, context: &Context, name: &str, granted: &[Rule]) -> Res
     let others: Vec<Rule> = granted.iter().filter(|rule| !same.contains(rule)).cloned().collect();
     let held_names: usize = held.iter().map(Rule::size).sum();
     if others.iter().map(Rule::permissions).sum::<usize>().saturating_mul(held_names) > COMPARISONS_MAX {
-        let why = "so many permissions can be granted only with the verb escalate or bind, or by fewer roles at a time";
+        let why =
+            "this many permissions can be granted only with the verb escalate or bind, or by fewer roles at a time";
         return Err(Status::forbidden(context.kind, name, why));
     }
     let missing: BTreeSet<String> = uncovered(&held, &others).iter().map(ToString::to_string).collect();

@@ -56,14 +56,15 @@ fn validate(given: &Parameters, name: &str) -> Result<(), Status> {
         [("tailLines", 0, NEGATIVE), ("limitBytes", 1, POSITIVE), ("sinceSeconds", 1, POSITIVE)]
     {
         let Some(text) = given.get(field) else { continue };
-        let number: i64 = text.parse().map_err(|_| Status::bad_request(format!("{field}: {text:?} is no integer")))?;
+        let number: i64 =
+            text.parse().map_err(|_| Status::bad_request(format!("{field}: {text:?} is not an integer")))?;
         if number < least {
             findings.invalid(Path::root(field), number, demand);
         }
     }
     if let Some(time) = given.get("sinceTime") {
         api_kinds::time::parse(time)
-            .ok_or_else(|| Status::bad_request(format!("sinceTime: {time:?} is no time of RFC 3339")))?;
+            .ok_or_else(|| Status::bad_request(format!("sinceTime: {time:?} is not an RFC 3339 time")))?;
         if given.get("sinceSeconds").is_some() {
             findings
                 .forbidden(Path::root("sinceTime"), "at most one of `sinceTime` or `sinceSeconds` may be specified");

@@ -97,7 +97,7 @@ async fn converted(api: Arc<Api>, version: CustomVersion, mut batch: EventBatch)
     let entries =
         batch.events.iter_mut().flat_map(|event| event.previous.iter_mut().chain([&mut event.entry])).collect();
     if let Err(status) = serve_all(&api, &version, entries).await {
-        tracing::warn!(message = status.message, "a watch ends");
+        tracing::warn!(error = status.message, "ending a watch after an error");
         return Err(WatchError::Stopping(status.message));
     }
     Ok(batch)

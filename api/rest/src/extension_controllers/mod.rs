@@ -18,6 +18,7 @@ use panic_boundary::{Part, contain_future};
 use raft_state::store::WatchError;
 use raft_state::{Epoch, Revision};
 use tokio::time::{sleep, timeout};
+use tracing::Instrument;
 
 use self::pass::{Controller, Pass};
 use crate::Api;
@@ -41,7 +42,11 @@ impl Api {
         Box::pin(async move {
             if self.config.access.stores_defaults {
                 let optional = self.config.writes_policy_status.then_some(&policy_status::CONTROLLER);
-                join_all(MANDATORY.into_iter().chain(optional).map(|controller| run(self, controller, epoch))).await;
+                let running = MANDATORY.into_iter().chain(optional).map(|controller| {
+                    let span = tracing::info_span!(target: "trireme_span", "reconcile", controller = controller.name);
+                    run(self, controller, epoch).instrument(span)
+                });
+                join_all(running).await;
             }
             std::future::pending().await
         })
@@ -55,7 +60,7 @@ async fn run(api: &Api, controller: &Controller, epoch: Option<Epoch>) {
         let again = match contain_future(Part::Controller, async { (controller.reconcile)(pass).await }).await {
             Ok(Ok(again)) => again,
             Ok(Err(status)) => {
-                tracing::debug!(controller = controller.name, message = status.message, "a pass failed");
+                tracing::debug!(error = status.message, "reconciliation failed");
                 Some(RETRY)
             }
             Err(_) => Some(RETRY_AFTER_PANIC),

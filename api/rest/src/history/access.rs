@@ -46,6 +46,6 @@ impl Table<'_> {
 
 /// The refusal of a moment at which the present namespace did not exist.
 pub(super) fn earlier_namespace(identity: &Identity, of: Attributes<'_>) -> Status {
-    let reason = "the past of a deleted namespace needs rights at the cluster scope";
+    let reason = "reading the history of a deleted namespace requires permission at the cluster scope";
     authorization::forbidden(identity, Attributes { verb: "history", namespace: "", ..of }, reason)
 }

@@ -60,9 +60,13 @@ impl Selection {
         let prefix = if plural.is_empty() { String::new() } else { key_prefix(&group, &plural) };
         let key = match registry::by_plural(&group, &plural) {
             _ if name.is_empty() => None,
-            _ if plural.is_empty() => return Err(Status::bad_request("name needs resource")),
+            _ if plural.is_empty() => {
+                return Err(Status::bad_request("the parameter name requires the parameter resource"));
+            }
             Some(kind) if kind.namespaced() && namespace.is_empty() => {
-                return Err(Status::bad_request(format!("a name of {plural} needs namespace")));
+                return Err(Status::bad_request(format!(
+                    "the parameter namespace is required with a name of {plural}"
+                )));
             }
             Some(kind) => Some(kind.key(&namespace, &name)),
             None if namespace.is_empty() => Some(format!("{prefix}{name}")),

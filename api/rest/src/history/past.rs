@@ -140,7 +140,7 @@ impl<'a> Past<'a> {
             warnings.push(format!("{unreadable} objects are left out: their key is not in secrets.key"));
         }
         if purged > 0 {
-            warnings.push(format!("{purged} objects may be missing: their past is purged"));
+            warnings.push(format!("{purged} objects may be missing: their history was purged"));
         }
         let mut metadata = api_json::json!({"resourceVersion": self.revision.to_string()});
         if let Some(after) = after {

@@ -64,7 +64,7 @@ impl<'a> Table<'a> {
         work: impl FnOnce(&mut HistoryReader<'_>) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
         if Instant::now() >= self.deadline {
-            return Err(Status::timeout("the history was not read in time; ask for less"));
+            return Err(Status::timeout("reading the history timed out; narrow the query"));
         }
         let (table, live) = (self.api.store.history_table().ok_or_else(not_kept)?, self.live.clone());
         let read = move || {

@@ -38,7 +38,7 @@ impl Api {
                 }
                 let leads = status.borrow().leads;
                 if let Err(error) = self.history_round(leads, &mut freed_bytes).await {
-                    tracing::warn!("the upkeep of the history failed: {}", error.message);
+                    tracing::warn!("history maintenance failed: {}", error.message);
                 }
                 if !(self.config.all_keep_history)() {
                     continue;

@@ -69,7 +69,7 @@ impl Endpoint {
 
     /// The endpoint of an `http` or `https` URL, verified with the system's authorities.
     pub fn from_url(url: &str) -> Result<Self, DialError> {
-        let invalid = || DialError::Configuration(format!("{url:?} is no http or https URL"));
+        let invalid = || DialError::Configuration(format!("{url:?} is not an http or https URL"));
         let uri: Uri = url.parse().map_err(|_| invalid())?;
         let (Some(scheme @ ("http" | "https")), Some(host)) = (uri.scheme_str(), uri.host()) else {
             return Err(invalid());

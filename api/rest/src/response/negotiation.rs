@@ -168,7 +168,7 @@ pub(crate) async fn encode(encoding: Encoding, response: Response) -> Response {
     }
     let (mut head, body) = response.into_parts();
     let Ok(body) = body.collect().await.map(http_body_util::Collected::to_bytes) else {
-        return Status::internal("an answer that was whole has an end").into_response();
+        return Status::internal("cannot read the response body").into_response();
     };
     // Documents without a kind, such as `/version`, are read as JSON by every client.
     let object = api_json::from_slice::<Value>(&body).ok().filter(|object| object["kind"].is_string());

@@ -68,6 +68,6 @@ async fn take(api: &Api, context: &Context, key: &str, payload: Payload) -> Resu
     match outcomes.map_err(|error| Status::from_propose_error(&error))?.first() {
         Some(Outcome::Done { .. }) => Ok(true),
         Some(Outcome::Refused(Refusal::Exists { .. })) => Ok(false),
-        other => Err(Status::internal(format!("an allocation came to {other:?}"))),
+        other => Err(Status::internal(format!("unexpected outcome of an allocation: {other:?}"))),
     }
 }

@@ -74,7 +74,7 @@ pub(crate) async fn commit(store: &dyn Store, command: Command, deadline: Instan
     match outcomes.into_iter().next() {
         Some(Outcome::Done { revision }) => Ok(revision),
         Some(Outcome::Refused(refusal)) => Err(WriteError::Refused(refusal)),
-        other => Err(WriteError::Final(Status::internal(format!("an object command came to {other:?}")))),
+        other => Err(WriteError::Final(Status::internal(format!("unexpected outcome of a write: {other:?}")))),
     }
 }
 

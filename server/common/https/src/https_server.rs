@@ -23,6 +23,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt;
+use tracing::{Instrument, Span};
 use trireme_net::cork::cork;
 use trireme_net::graceful_shutdown::{self, LastAnswer, first_bytes};
 use trireme_net::{is_grpc, tcp};
@@ -52,6 +53,9 @@ const HTTP1_IDLE_LIMIT: Duration = Duration::from_secs(100);
 /// A master without a quorum closes an HTTP/2 connection this long after a refusal. Requests that the client has sent meanwhile get
 /// their answers, and its retry after `Retry-After: 1` opens a new connection.
 const REDIRECT_DELAY: Duration = Duration::from_millis(500);
+
+/// A request's method and path are cut to this length in the log. It fits the path of any object.
+const LOGGED_BYTES_MAX: usize = 768;
 
 /// Binds the API port.
 pub async fn bind(address: SocketAddr) -> Result<TcpListener> {
@@ -145,6 +149,7 @@ impl Service {
         let extensions = request.extensions_mut();
         extensions.insert(self.address);
         self.client.insert_into(extensions);
+        let span = request_span(&request);
         let mut response = containment::respond(is_grpc, || {
             if let Some(query) = long_uri::restore(&mut request) {
                 request.extensions_mut().insert(api_rest::LongQuery(query));
@@ -156,6 +161,7 @@ impl Service {
                 None => self.router.clone().oneshot(request).map(|Ok(response)| response).boxed(),
             }
         })
+        .instrument(span)
         .await;
         self.last_answer.mark(&mut response);
         // A load balancer can send the client to another master only on a new connection.
@@ -181,6 +187,13 @@ impl Service {
     }
 }
 
+/// The span of a request, until the head of its response. It omits the query, which can contain secrets.
+fn request_span(request: &http::Request<Incoming>) -> Span {
+    let [method, path] = [request.method().as_str(), request.uri().path()]
+        .map(|text| &text[..text.floor_char_boundary(LOGGED_BYTES_MAX)]);
+    tracing::info_span!(target: "trireme_span", "request", method, path)
+}
+
 fn is_unavailable(response: &Response, is_grpc: bool) -> bool {
     if is_grpc && let Some(code) = response.headers().get("grpc-status") {
         return tonic::Code::from_bytes(code.as_bytes()) == tonic::Code::Unavailable;
@@ -191,6 +204,7 @@ fn is_unavailable(response: &Response, is_grpc: bool) -> bool {
 #[cfg(test)]
 mod tests {
     use std::future::ready;
+    use std::sync::{Mutex, Once};
 
     use axum::routing::get;
     use bytes::Bytes;
@@ -208,6 +222,26 @@ mod tests {
 
     const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n";
 
+    static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
+
+    struct LogWriter;
+
+    impl std::io::Write for LogWriter {
+        fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+            LOG.lock().unwrap().extend_from_slice(bytes);
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> std::io::Result<()> {
+            Ok(())
+        }
+    }
+
+    async fn logs() {
+        tokio::task::yield_now().await;
+        tracing::info!("handled");
+    }
+
     async fn panics() {
         panic!("on purpose");
     }
@@ -223,6 +257,8 @@ mod tests {
 
     impl Server {
         async fn start() -> Self {
+            static LOGGING: Once = Once::new();
+            LOGGING.call_once(|| tracing_subscriber::fmt().with_ansi(false).with_writer(|| LogWriter).init());
             tls::install_provider();
             let authority = CertificateAuthority::generate().unwrap();
             let key = authority.issue(&Subject::api_server(&[])).unwrap();
@@ -232,6 +268,7 @@ mod tests {
             let stop = watch::Sender::new(false);
             let router = Router::new().route("/", get(|| ready("here"))).route("/panic", get(panics));
             let router = router.route("/unavailable", get(|| ready(StatusCode::SERVICE_UNAVAILABLE)));
+            let router = router.route("/logs/{name}", get(logs));
             let status = watch::Sender::new(StoreStatus { ready: true, ..StoreStatus::default() });
             let ended = tokio::spawn(serve(
                 listener,
@@ -361,5 +398,22 @@ mod tests {
         assert_eq!(last_answer(&mut unused).await, "");
         assert!(last_answer(&mut idle).await.ends_with("here"));
         server.ended.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_log_line_names_its_request_without_the_query() {
+        let server = Server::start().await;
+        let stream = TokioIo::new(server.connect(b"h2").await);
+        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await.unwrap();
+        tokio::spawn(connection);
+        let long = format!("/logs/{}", "x".repeat(LOGGED_BYTES_MAX));
+        for (path, logged) in [(r#"/logs/a"b"#, r#"/logs/a\"b"#), (long.as_str(), &long[..LOGGED_BYTES_MAX])] {
+            let request = http::Request::get(format!("https://localhost{path}?token=sesame"));
+            let response = sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await.unwrap();
+            assert_eq!(response.status(), StatusCode::OK);
+            let log = String::from_utf8(LOG.lock().unwrap().clone()).unwrap();
+            assert!(log.contains(&format!(r#"request{{method="GET" path="{logged}"}}"#)), "{log}");
+            assert!(!log.contains("sesame"), "{log}");
+        }
     }
 }

@@ -38,7 +38,10 @@ pub(super) fn as_master(master: &str, ca_pem: &str, pair: &CertifiedKey) -> Resu
 
 fn endpoint(master: &str) -> Result<Endpoint> {
     let endpoint = Endpoint::from_shared(format!("https://{master}"));
-    Ok(endpoint.map_err(|e| anyhow!("{master} is no address: {e}"))?.connect_timeout(CONNECT_LIMIT).timeout(CALL_LIMIT))
+    Ok(endpoint
+        .map_err(|e| anyhow!("{master} is not a valid address: {e}"))?
+        .connect_timeout(CONNECT_LIMIT)
+        .timeout(CALL_LIMIT))
 }
 
 /// Gets the authority's certificate over an unverified connection, and checks it against the hash in the token.
@@ -58,14 +61,14 @@ pub(super) async fn authority(master: &str, trusts: impl Fn(&str) -> bool) -> Re
     });
     // tonic wants a scheme; the connector does TLS.
     let endpoint = Endpoint::from_shared(format!("http://{master}"));
-    let endpoint = endpoint.map_err(|e| JoinError::Permanent(anyhow!("{master} is no address: {e}")))?;
+    let endpoint = endpoint.map_err(|e| JoinError::Permanent(anyhow!("{master} is not a valid address: {e}")))?;
     let channel = endpoint.connect_timeout(CONNECT_LIMIT).timeout(CALL_LIMIT).connect_with_connector(dialled).await;
     let channel = channel.map_err(|e| JoinError::Transient(format!("it does not answer: {}", cause(&e))))?;
     let answer = ClusterClient::new(channel).authority(v1::AuthorityRequest {}).await?.into_inner();
     if trusts(&answer.ca_pem) {
         Ok(answer.ca_pem)
     } else {
-        let why = "it belongs to another cluster than the token, or somebody sits in between: its authority is not the token's";
+        let why = "its CA does not match the token: it belongs to another cluster, or the connection is intercepted";
         Err(JoinError::Permanent(anyhow!(why)))
     }
 }

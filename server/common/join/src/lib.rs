@@ -77,11 +77,11 @@ pub fn run(options: &JoinOptions) -> BoxFuture<'_, Result<Membership>> {
                     Ok(answer) => return write_credentials(options, &keys, answer),
                     Err(JoinError::Transient(why)) => last = Some(format!("{master}: {why}")),
                     Err(JoinError::Permanent(why)) => {
-                        return Err(why.context(format!("{master} does not take this master in")));
+                        return Err(why.context(format!("{master} refused to let this master join")));
                     }
                 }
             }
-            tracing::info!("not taken in yet: {}", last.unwrap_or_default());
+            tracing::info!("cannot join yet: {}", last.unwrap_or_default());
             tokio::time::sleep(RETRY).await;
         }
     })
@@ -188,7 +188,7 @@ fn write_credentials(options: &JoinOptions, keys: &Keys, answer: v1::JoinRespons
         // The directory may be read-only, and the missing key not in use yet.
         tracing::warn!("secrets.key lacks keys of the cluster; copy it from another master: {error:#}");
     }
-    tracing::info!(id = answer.id, cluster = answer.cluster_id, "taken into the cluster");
+    tracing::info!(id = answer.id, cluster = answer.cluster_id, "joined the cluster");
     Ok(Membership { cluster_id: answer.cluster_id, id: answer.id })
 }
 

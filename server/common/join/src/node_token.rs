@@ -62,7 +62,7 @@ impl FromStr for NodeToken {
             [id, secret, authority] if [id, secret, authority].map(str::len) == LENGTHS => {
                 Ok(Self { id: id.to_owned(), secret: secret.to_owned(), authority: authority.to_owned() })
             }
-            _ => bail!("that is no node's token: `trireme cluster add-node` makes one"),
+            _ => bail!("invalid node token: create one with `trireme cluster add-node`"),
         }
     }
 }

@@ -29,7 +29,7 @@ impl Token {
     /// A new token for the cluster of this authority.
     pub fn generate(ca_pem: &str) -> Result<Self> {
         let mut random = [0_u8; 20];
-        SystemRandom::new().fill(&mut random).ok().context("no randomness to be had")?;
+        SystemRandom::new().fill(&mut random).ok().context("cannot generate random bytes")?;
         let (id, secret) = random.split_at(4);
         Ok(Self { id: hex(id), secret: hex(secret), authority: fingerprint(ca_pem)? })
     }
@@ -87,7 +87,9 @@ impl FromStr for Token {
                 Ok(Self { id: id.to_owned(), secret: secret.to_owned(), authority: authority.to_owned() })
             }
             _ => {
-                bail!("that is no token: it reads <8 digits>.<32 digits>.<64 digits>; `trireme cluster add` makes one")
+                bail!(
+                    "invalid token: expected <8 digits>.<32 digits>.<64 digits>; create one with `trireme cluster add`"
+                )
             }
         }
     }

@@ -85,7 +85,7 @@ where
             let socket = socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket));
             socket.map_or_else(|error| tracing::debug!(%error, "connection lost"), begin);
         }),
-        Err(error) => tracing::debug!(%error, "the backlog is lost"),
+        Err(error) => tracing::debug!(%error, "cannot accept the queued connections"),
     }
     OpenConnections(ended)
 }

@@ -74,7 +74,9 @@ impl HttpClient {
                 let pem = std::fs::read(path).with_context(|| format!("reading {}", path.display()))?;
                 for certificate in CertificateDer::pem_slice_iter(&pem) {
                     let certificate = certificate.with_context(|| format!("reading {}", path.display()))?;
-                    roots.add(certificate).with_context(|| format!("{} holds a bad certificate", path.display()))?;
+                    roots
+                        .add(certificate)
+                        .with_context(|| format!("{} contains an invalid certificate", path.display()))?;
                 }
             }
             None => {
@@ -215,7 +217,7 @@ async fn exchange(stream: Box<dyn Stream>, request: Request<Bytes>, limits: Stal
             biased;
             answer = &mut sending => return Ok(answer?),
             Ok(()) = is_sent.changed() => {}
-            () = tokio::time::sleep(limit) => bail!("nothing has moved for {} s", limit.as_secs()),
+            () = tokio::time::sleep(limit) => bail!("no progress for {} s", limit.as_secs()),
         }
     }
 }
@@ -263,10 +265,10 @@ pub async fn body(response: Response<Incoming>) -> Result<Bytes> {
 /// As [`body`].
 pub async fn body_within(response: Response<Incoming>, limit: Duration) -> Result<Bytes> {
     let (mut body, mut read) = (response.into_body(), BytesMut::new());
-    while let Some(frame) = timeout(limit, body.frame()).await.context("the answer did not end")? {
-        let frame = frame.context("the answer broke off")?;
+    while let Some(frame) = timeout(limit, body.frame()).await.context("timed out reading the response")? {
+        let frame = frame.context("the response was interrupted")?;
         read.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data));
-        ensure!(read.len() <= SMALL_BYTES, "the answer does not end after {SMALL_BYTES} bytes");
+        ensure!(read.len() <= SMALL_BYTES, "the response is larger than {SMALL_BYTES} bytes");
     }
     Ok(read.freeze())
 }

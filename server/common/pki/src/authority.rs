@@ -169,7 +169,7 @@ impl CertificateAuthority {
         recover_files(cert, key)?;
         if key.exists() {
             return Self::from_pem(read_file(cert)?, read_file(key)?)
-                .with_context(|| format!("{} and its key are no certificate authority", cert.display()));
+                .with_context(|| format!("{} and its key are not a certificate authority", cert.display()));
         }
         ensure!(!cert.exists(), "{} is missing: copy the key of {} there", key.display(), cert.display());
         let authority = Self::generate()?;

@@ -81,7 +81,7 @@ impl CredentialFiles {
         }
         errors.into_result()?;
         let (Some(ca_pem), Some(api), Some(peer)) = (ca_pem, api, peer) else {
-            unreachable!("no error, yet something is missing")
+            unreachable!("the credentials are incomplete")
         };
         Ok(MasterCredentials { ca_pem, api, peer })
     }

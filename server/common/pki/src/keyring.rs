@@ -69,7 +69,7 @@ impl Key {
 
     fn generate(id: u32) -> Result<Self> {
         let mut bytes = [0; KEY_BYTES];
-        SystemRandom::new().fill(&mut bytes).ok().context("no randomness to be had")?;
+        SystemRandom::new().fill(&mut bytes).ok().context("cannot generate random bytes")?;
         Ok(Self::new(id, bytes))
     }
 
@@ -120,8 +120,8 @@ impl Keyring {
     pub fn parse(text: &str, what: &str) -> Result<Self> {
         let keys: Option<Vec<Key>> =
             text.lines().map(str::trim).filter(|line| !line.is_empty()).map(Key::parse).collect();
-        let keys = keys.with_context(|| format!("{what} holds a damaged key"))?;
-        let active = keys.last().with_context(|| format!("{what} holds no key"))?;
+        let keys = keys.with_context(|| format!("{what} contains a damaged key"))?;
+        let active = keys.last().with_context(|| format!("{what} contains no key"))?;
         ensure!(!active.is_retired, "the last key of {what} is the active one, and cannot be retired");
         Ok(Self { keys, random: SystemRandom::new() })
     }
@@ -137,8 +137,8 @@ impl Keyring {
 
     /// Adds a key that opens, but does not seal until all masters have it.
     pub fn add(&mut self) -> Result<()> {
-        ensure!(self.staged().is_none(), "a new key waits to be promoted");
-        self.keys.insert(0, Key::generate(self.active().id.checked_add(1).context("no id is left")?)?);
+        ensure!(self.staged().is_none(), "a new key is waiting to be promoted");
+        self.keys.insert(0, Key::generate(self.active().id.checked_add(1).context("all key ids are used")?)?);
         Ok(())
     }
 
@@ -175,7 +175,7 @@ impl Keyring {
             let mut derived = [0; KEY_BYTES];
             let info = [purpose.as_bytes()];
             let filled = salt.extract(&key.bytes).expand(&info, HKDF_SHA256).and_then(|okm| okm.fill(&mut derived));
-            filled.ok().context("a derived key of the wrong length")?;
+            filled.ok().context("the derived key has the wrong length")?;
             Ok(derived)
         };
         self.keys.iter().rev().filter(|key| !key.is_retired).map(derive).collect()
@@ -202,7 +202,7 @@ impl Keyring {
         wrapping(passphrase, &salt, ROUNDS)?
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(WRAPPING), &mut text)
             .ok()
-            .context("a keyring of absurd size")?;
+            .context("the keyring is too large")?;
         Ok(WrappedKeys {
             iterations: ROUNDS.get(),
             salt: salt.to_vec().into(),
@@ -215,7 +215,7 @@ impl Keyring {
     pub fn unwrap(wrapped: &WrappedKeys, passphrase: &[u8]) -> Result<Self> {
         let rounds = NonZeroU32::new(wrapped.iterations).filter(|rounds| rounds.get() <= ROUNDS_MAX);
         let rounds = rounds.context("the backup's keys are wrapped in a way that this build does not know")?;
-        let nonce = wrapped.nonce[..].try_into().ok().context("a nonce of the wrong length")?;
+        let nonce = wrapped.nonce[..].try_into().ok().context("the nonce has the wrong length")?;
         let mut buffer = wrapped.ciphertext.to_vec();
         let text = wrapping(passphrase, &wrapped.salt, rounds)?
             .open_in_place(Nonce::assume_unique_for_key(nonce), Aad::from(WRAPPING), &mut buffer)
@@ -230,7 +230,7 @@ pub fn passphrase(path: &Path) -> Result<Vec<u8>> {
     let text = fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
     match text.lines().next().map(str::trim) {
         Some(line) if !line.is_empty() => Ok(line.as_bytes().to_vec()),
-        _ => bail!("{} holds no passphrase", path.display()),
+        _ => bail!("{} contains no passphrase", path.display()),
     }
 }
 
@@ -238,7 +238,7 @@ pub fn passphrase(path: &Path) -> Result<Vec<u8>> {
 fn wrapping(passphrase: &[u8], salt: &[u8], rounds: NonZeroU32) -> Result<LessSafeKey> {
     let mut key = [0; KEY_BYTES];
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, rounds, salt, passphrase, &mut key);
-    Ok(LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &key).ok().context("a key of the wrong length")?))
+    Ok(LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &key).ok().context("the key has the wrong length")?))
 }
 
 #[cfg(test)]

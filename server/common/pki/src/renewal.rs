@@ -67,7 +67,7 @@ pub(crate) fn renew_at(tls_dir: &Path, now_s: i64) -> Result<()> {
             write_private(&path, kubeconfig::renewed(&text, &old, &new).as_bytes())?;
         }
         new.write(&stem)?;
-        tracing::info!("{}.crt is renewed", stem.display());
+        tracing::info!("renewed {}.crt", stem.display());
     }
     Ok(())
 }

@@ -111,7 +111,7 @@ impl CaFiles {
         let (cert, key) = (tls_dir.join("ca.crt"), tls_dir.join("ca.key"));
         let old = CertificateAuthority::open(&cert, &key)?.context("this master has no ca.key in its --tls-dir")?;
         let new = CertificateAuthority::from_pem(self.certificates, self.keys)?;
-        ensure!(new.own.public_key == new.issuer.key().public_key_raw(), "no certificate fits the key");
+        ensure!(new.own.public_key == new.issuer.key().public_key_raw(), "no certificate matches the key");
         ensure!(new.own.is_in(&old.cert_pem), "this master does not trust {} yet", new.own.subject);
         ensure!(old.own.is_in(&new.cert_pem), "{} still signs on this master", old.own.subject);
         let path = tls_dir.join("kubeconfig");

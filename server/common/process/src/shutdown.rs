@@ -13,7 +13,7 @@ pub fn on_signal() -> anyhow::Result<watch::Receiver<bool>> {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
-        tracing::info!("told to stop");
+        tracing::info!("received a shutdown signal");
         sender.send_replace(true);
         // The senders live as long as the process: a dropped channel would read as an error, not as "go on".
         sender.closed().await;

@@ -57,7 +57,7 @@ pub fn stopping() {
 fn notify(message: &str) {
     let Ok(address) = std::env::var("NOTIFY_SOCKET") else { return };
     if let Err(error) = send(&address, message) {
-        tracing::debug!(%error, address, "systemd was not told");
+        tracing::debug!(%error, address, "cannot notify systemd");
     }
 }
 

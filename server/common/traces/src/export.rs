@@ -32,7 +32,7 @@ pub(super) async fn run(mut ended: mpsc::Receiver<SpanData>, web: HttpClient, ur
             && complained.is_none_or(|at| at.elapsed() > COMPLAIN_EVERY)
         {
             complained = Some(Instant::now());
-            tracing::warn!("traces are lost: {error:#}");
+            tracing::warn!("cannot export traces: {error:#}");
         }
         if ended.len() < SPANS {
             tokio::time::sleep(EVERY).await;

@@ -92,7 +92,7 @@ fn answer(method: &Method, path: &str, body: &[u8]) -> Result<Option<Value>> {
     ensure!(inbox.uid() == rustix::process::geteuid().as_raw(), "this machine is upgraded through its master");
     match part.strip_prefix("/binary/") {
         Some(offset) => {
-            let offset = offset.parse().ok().filter(|offset| *offset < BINARY_BYTES_MAX).context("no valid offset")?;
+            let offset = offset.parse().ok().filter(|offset| *offset < BINARY_BYTES_MAX).context("invalid offset")?;
             let file = OpenOptions::new().write(true).create(true).truncate(offset == 0).open(BINARY);
             file.and_then(|file| file.write_all_at(body, offset)).context(BINARY)?;
         }
@@ -103,7 +103,7 @@ fn answer(method: &Method, path: &str, body: &[u8]) -> Result<Option<Value>> {
             if !is_repeated {
                 let order = signed.verify(&state, &trusted_keys())?;
                 write_private(Path::new(ORDER), body)?;
-                tracing::info!(digest = order.digest, "an upgrade is ordered");
+                tracing::info!(digest = order.digest, "accepted an upgrade order");
             }
         }
         None if part == "/confirmation" => write_private(Path::new(CONFIRMATION), body)?,

@@ -60,7 +60,7 @@ async fn run(options: Options, executor: Arc<Executor>, mut wakes: watch::Receiv
             let kept =
                 contain_future(Part::Controller, Box::pin(bootstrap::keep(&options.api, &caller, &members))).await;
             let Err(status) = kept.unwrap_or_else(|panic| Err(Status::internal(panic.to_string()))) else { break };
-            tracing::debug!(message = status.message, "the objects of every cluster could not be restored yet");
+            tracing::debug!(error = status.message, "cannot restore the default objects yet");
             tokio::select! {
                 biased;
                 changed = wakes.changed() => if changed.is_err() { return },

@@ -39,6 +39,6 @@ pub(super) async fn release_orphaned_claims(options: Options, executor: Arc<Exec
         .collect();
     tracing::info!(claims = commands.len(), "releasing claims without a Service");
     if let Err(error) = options.store.propose(commands, options.runtime.now() + REQUEST_TIMEOUT).await {
-        tracing::warn!(%error, "claims were not released");
+        tracing::warn!(%error, "cannot release claims");
     }
 }

@@ -10,6 +10,7 @@ use raft_state::store::{Cursor, Member};
 use server_controllers::Runner;
 use server_scheduler::Scheduler;
 use tokio::sync::mpsc;
+use tracing::Instrument;
 
 use super::bootstrap_controller::BootstrapController;
 use super::completion::Completion;
@@ -42,7 +43,7 @@ pub(super) async fn prepare(
     if let Ok(Err(status)) =
         contain_future(Part::Controller, Box::pin(bootstrap::ensure(&options.api, &caller, &members))).await
     {
-        tracing::warn!(message = status.message, "the objects of every cluster could not be created");
+        tracing::warn!(error = status.message, "the objects of every cluster could not be created");
         return Err("bootstrap failed");
     }
     let snapshot = options.store.snapshot();
@@ -78,7 +79,15 @@ pub(super) async fn run(
             let next = runner.next(executor.moment());
             options.metrics.plan_made(runtime.now().duration_since(start));
             let Some(plan) = next else { break };
-            runtime.spawn(Box::pin(plan_execution::execute_plan(executor.clone(), plan, completions.clone())));
+            let span = tracing::info_span!(
+                target: "trireme_span",
+                "reconcile",
+                controller = plan.controller.name,
+                namespace = plan.key.namespace,
+                name = plan.key.name,
+            );
+            let execution = plan_execution::execute_plan(executor.clone(), plan, completions.clone());
+            runtime.spawn(Box::pin(execution.instrument(span)));
         }
         let busy_us = runner.is_busy().then(|| executor.moment().steady_us);
         let wake_us = [runner.next_timer_us(), scheduling.next_wake(), busy_us].into_iter().flatten().min();

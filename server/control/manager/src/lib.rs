@@ -127,12 +127,12 @@ async fn open_epoch(options: &Options) -> Option<Epoch> {
         Ok(outcomes) => match outcomes.first() {
             Some(Outcome::EpochOpened { epoch, .. }) => Some(*epoch),
             other => {
-                tracing::warn!(?other, "an epoch did not open");
+                tracing::warn!(?other, "cannot open an epoch");
                 None
             }
         },
         Err(error) => {
-            tracing::warn!(%error, "an epoch did not open");
+            tracing::warn!(%error, "cannot open an epoch");
             None
         }
     }

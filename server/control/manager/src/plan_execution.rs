@@ -209,7 +209,7 @@ pub(super) async fn execute_plan(
         is_obsolete |= class == ErrorClass::Obsolete;
         result.failed |= class != ErrorClass::Obsolete;
         if class == ErrorClass::Unexpected && result.refusal.is_none() {
-            tracing::warn!(controller = pending.controller.name, key = ?pending.key, message = status.message, "a request of a controller was refused");
+            tracing::warn!(error = status.message, "a request of a controller was refused");
             result.refusal = Some(Refusal { verb, message: status.message });
         }
     }
@@ -311,7 +311,7 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
             };
             // The plan is complete without its event.
             if let Err(status) = api.report(caller, &report).await {
-                tracing::debug!(message = status.message, "an event was not recorded");
+                tracing::debug!(error = status.message, "cannot record an event");
             }
             Ok(0)
         }

@@ -40,7 +40,7 @@ pub(super) async fn check(chunks: DownloadChunks, revision: u64) -> Result<Backu
     let work = move || {
         let reader = Reader::new(ChunkReader::new(chunks))?;
         let found = reader.header().revision;
-        ensure!(found == revision, "it is as of revision {found}, not {revision}");
+        ensure!(found == revision, "it is at revision {found}, not {revision}");
         Ok(reader.check()?)
     };
     tokio::task::spawn_blocking(work).await.context("the check was cut short")?

@@ -23,14 +23,18 @@ impl FromStr for Location {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let Some((scheme, rest)) = text.split_once("://") else {
-            return if text.is_empty() { Err("a place has a name".to_owned()) } else { Ok(Self::Folder(text.into())) };
+            return if text.is_empty() {
+                Err("the backup location must not be empty".to_owned())
+            } else {
+                Ok(Self::Folder(text.into()))
+            };
         };
         if scheme != "s3" {
-            return Err(format!("{scheme}:// is no place for backups: name a folder, or s3://bucket/prefix"));
+            return Err(format!("{scheme}:// is not supported for backups: use a directory, or s3://bucket/prefix"));
         }
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         if bucket.is_empty() {
-            return Err("s3:// names no bucket".to_owned());
+            return Err("s3:// must be followed by a bucket".to_owned());
         }
         let prefix = prefix.trim_matches('/');
         let prefix = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
@@ -53,7 +57,8 @@ impl fmt::Display for Location {
 /// When it names no object of a bucket.
 pub fn object(text: &str) -> Result<(Location, String), String> {
     let named = text.rsplit_once('/').filter(|(place, name)| place.len() > "s3://".len() && !name.is_empty());
-    let (place, name) = named.ok_or_else(|| format!("{text} names no backup: s3://bucket/prefix/name is expected"))?;
+    let (place, name) =
+        named.ok_or_else(|| format!("{text} does not name a backup: expected s3://bucket/prefix/name"))?;
     Ok((place.parse()?, name.to_owned()))
 }
 

@@ -41,9 +41,9 @@ async fn install(
     };
     let body = axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX).await;
     let files = api_json::from_slice::<CaFiles>(&body.map_err(|_| Status::too_large(BODY_BYTES_MAX))?);
-    let files = files.map_err(|_| Status::bad_request("the texts of ca.crt and ca.key are expected"))?;
+    let files = files.map_err(|_| Status::bad_request("the body must have the contents of ca.crt and ca.key"))?;
     let written = tokio::task::spawn_blocking(move || files.install(&tls_dir)).await.map_err(Status::internal)?;
     written.map_err(|error| Status::bad_request(format!("{error:#}")))?;
-    tracing::info!(user = shown.certificate.user, serial = shown.certificate.serial, "the CA's files are replaced");
+    tracing::info!(user = shown.certificate.user, serial = shown.certificate.serial, "replaced the CA's files");
     Ok(Json(()))
 }

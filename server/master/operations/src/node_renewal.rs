@@ -37,7 +37,7 @@ async fn renew(State((node, ca)): State<Signer>, request: Request) -> Result<Jso
         request.extensions().get().cloned().ok_or_else(Status::unauthorized)?;
     let name = expired.user.strip_prefix("system:node:").ok_or_else(Status::unauthorized)?;
     let body = tokio::time::timeout(LIMIT, axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX)).await;
-    let body = body.map_err(|_| Status::timeout("the request's body did not arrive"))?;
+    let body = body.map_err(|_| Status::timeout("timed out reading the request body"))?;
     let body = body.map_err(|_| Status::too_large(BODY_BYTES_MAX))?;
     let request: String = api_json::from_slice(&body).map_err(|error| Status::bad_request(error.to_string()))?;
 
@@ -58,6 +58,6 @@ async fn renew(State((node, ca)): State<Signer>, request: Request) -> Result<Jso
     let authority = authority.ok_or_else(|| Status::unavailable("this master has no ca.key in its --tls-dir"))?;
     let signed = authority.sign(&request, &Subject::node(name), VALIDITY);
     let signed = signed.map_err(|error| Status::bad_request(format!("{error:#}")))?;
-    tracing::info!(node = name, serial = expired.serial, "an expired certificate of a node is renewed");
+    tracing::info!(node = name, serial = expired.serial, "renewed an expired node certificate");
     Ok(Json(signed))
 }

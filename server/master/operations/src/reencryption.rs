@@ -68,7 +68,7 @@ async fn next_page(
         outcomes.into_iter().try_for_each(|outcome| match outcome {
             // An object that was written meanwhile has the active key.
             Outcome::Done { .. } | Outcome::Refused(Refusal::Conflict { .. } | Refusal::NotFound) => Ok(()),
-            other => Err(Status::internal(format!("a write came to {other:?}"))),
+            other => Err(Status::internal(format!("unexpected outcome of a write: {other:?}"))),
         })?;
     }
     Ok(Json(progress))

@@ -210,7 +210,7 @@ async fn connect(mut sender: SendRequest<Body>, target: SocketAddr) -> anyhow::R
 /// A tunnel leads to the node that the client's certificate names.
 async fn accept(State(tunnels): State<AgentTunnels>, request: Request) -> Result<impl IntoResponse, Status> {
     let identity = request.extensions().get::<Identity>().ok_or_else(Status::unauthorized)?;
-    let node = identity.node().ok_or_else(|| Status::not_authorized("only nodes open tunnels".to_owned()))?;
+    let node = identity.node().ok_or_else(|| Status::not_authorized("only nodes may open tunnels".to_owned()))?;
     if request.headers().get(header::UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
         return Err(Status::bad_request(format!("an upgrade to {PROTOCOL} is required")));
     }
@@ -226,7 +226,7 @@ async fn hears(
 ) -> Result<Json<bool>, Status> {
     let identity = identity.ok_or_else(Status::unauthorized)?;
     if !identity.is_in(MASTERS_GROUP) && !identity.is_in(REPLICAS_GROUP) {
-        return Err(Status::not_authorized("only masters ask about tunnels".to_owned()));
+        return Err(Status::not_authorized("only masters may query tunnels".to_owned()));
     }
     let Some(tunnel) = tunnels.by_node.borrow().get(&node).cloned() else { return Ok(Json(false)) };
     // Any answer will do: an older agent refuses the request.

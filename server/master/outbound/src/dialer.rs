@@ -65,7 +65,7 @@ impl NetworkDialer {
         let client = request.extensions_mut().remove::<OnUpgrade>();
         let (connection, mut response) = self.round_trip(&peer, request).await?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            let client = client.context("the server switched protocols unasked")?;
+            let client = client.context("the server switched protocols without an upgrade request")?;
             tokio::spawn(splice(client, hyper::upgrade::on(&mut response)));
         } else {
             tokio::spawn(self.pool.keep(peer, connection));

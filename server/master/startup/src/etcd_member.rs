@@ -198,7 +198,7 @@ fn failed(error: &AdminError, refused: Status) -> Status {
     match error {
         AdminError::Unknown(_) => Status::MEMBER_NOT_FOUND,
         AdminError::Refused(why) => {
-            tracing::info!(why, "a change of the members was refused");
+            tracing::info!(why, "a membership change was refused");
             refused
         }
         AdminError::DeadlineExceeded(_) => Status::TIMEOUT,

@@ -184,7 +184,7 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
         let (Some(identity), Some(credentials), Some(authority), Some(keyring)) =
             (identity, credentials, authority, keyring)
         else {
-            unreachable!("no error, yet something is missing")
+            unreachable!("the credentials are incomplete")
         };
         let keyring = Arc::new(keyring);
         let peer_tls = watch::Sender::new(credentials.peer_tls());
@@ -409,12 +409,12 @@ fn serve(
         if let Some(api) = kubernetes
             && tokio::time::timeout(AUDIT_LIMIT, api.flush_audit()).await.is_err()
         {
-            tracing::warn!("the audit webhook has not taken the last events");
+            tracing::warn!("the last audit events were not delivered to the webhook");
         }
         if reason == ExitReason::Leaving
             && let Err(e) = node.leave(Instant::now() + LEAVE_LIMIT).await
         {
-            tracing::warn!("the others were not told that this master is gone: {e}");
+            tracing::warn!("cannot notify the other masters of the shutdown: {e}");
         }
         node.shutdown().await;
         tracing::info!("stopped");

@@ -34,7 +34,7 @@ impl RequestSigner {
 
     /// The certificate for a CertificateSigningRequest, PEM. Of the extensions that it asks for, only names are taken over.
     pub fn sign(&self, object: &Value, validity_s: Range<i64>) -> Result<String> {
-        ensure!(validity_s.start < self.not_after_s, "the cluster's authority has expired");
+        ensure!(validity_s.start < self.not_after_s, "the cluster's CA has expired");
         let request = CertificateRequest::of(object)?;
         let time = |seconds: i64| (UNIX_EPOCH + Duration::from_secs(seconds.unsigned_abs())).into();
         let mut params = CertificateParams::default();
@@ -47,7 +47,7 @@ impl RequestSigner {
                 "key encipherment" => params.key_usages.push(KeyUsagePurpose::KeyEncipherment),
                 "client auth" => params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth),
                 "server auth" => params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth),
-                other => anyhow::bail!("the usage {other} is not signed"),
+                other => anyhow::bail!("the usage {other} is not supported"),
             }
         }
         params.serial_number = Some(raft_node::Certificate::new_serial().into());

@@ -58,7 +58,7 @@ impl DerivedTokenKeys {
         let keys = inherited.into_iter().chain(&derived).chain(&derived);
         let mut pairs = keys.map(|key| SigningKey::of(key, &random)).collect::<Result<Vec<_>>>()?;
         for seed in keyring.derived("service account tokens")? {
-            let pair = Ed25519KeyPair::from_seed_unchecked(&seed).ok().context("a seed of the wrong length")?;
+            let pair = Ed25519KeyPair::from_seed_unchecked(&seed).ok().context("the seed has the wrong length")?;
             pairs.push(SigningKey::EdDsa(pair));
         }
         let public = pairs.iter().enumerate().map(|(place, pair)| pair.public(ids.get(place))).collect();

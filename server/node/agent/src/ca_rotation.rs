@@ -46,8 +46,10 @@ impl CaFollower {
             match outcome.await {
                 Ok(()) => period = PERIOD,
                 // Masters are away, or of a build without rotation.
-                Err(error) if error.is::<api_kube::Error>() => tracing::debug!("the CA is not followed: {error:#}"),
-                Err(error) => tracing::warn!("the CA is not followed: {error:#}"),
+                Err(error) if error.is::<api_kube::Error>() => {
+                    tracing::debug!("cannot check for a CA rotation: {error:#}")
+                }
+                Err(error) => tracing::warn!("cannot check for a CA rotation: {error:#}"),
             }
             recorded = recorded.filter(|_| !round.is_multiple_of(RECORD_EVERY));
             tokio::time::sleep(period).await;
@@ -64,7 +66,7 @@ impl CaFollower {
             tls::anonymous_client(&status.ca_pem)?;
             write_public(&self.ca, status.ca_pem.as_bytes())?;
             (self.reload)()?;
-            tracing::info!("{} has the cluster's present CAs", self.ca.display());
+            tracing::info!("updated {} with the cluster's current CAs", self.ca.display());
         }
         self.signer.send_replace(status.signer);
         Ok(())

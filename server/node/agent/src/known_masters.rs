@@ -21,7 +21,7 @@ pub(crate) async fn record(client: Client, tls_dir: PathBuf) {
         if known != read(&tls_dir)
             && let Err(error) = write_private(&tls_dir.join(FILE), known.join("\n").as_bytes())
         {
-            tracing::warn!("the addresses of the masters are not recorded: {error:#}");
+            tracing::warn!("cannot save the addresses of the masters: {error:#}");
         }
         if masters.changed().await.is_err() {
             return;

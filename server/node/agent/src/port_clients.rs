@@ -27,7 +27,7 @@ pub async fn identify(masters: Client, stream: TlsStream<TcpStream>) -> PortClie
     };
     let first = tokio::time::timeout(ANSWER_LIMIT, ask(&masters, &certificate, None)).await;
     let is_revoked = first.map_err(anyhow::Error::from).flatten().unwrap_or_else(|error| {
-        tracing::warn!(user = certificate.user, "no master says whether a client's certificate is revoked: {error:#}");
+        tracing::warn!(user = certificate.user, "cannot check whether a client's certificate is revoked: {error:#}");
         true
     });
     let changes =

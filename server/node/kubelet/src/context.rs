@@ -100,7 +100,7 @@ pub struct Context {
 pub fn cgroups(flags: &Flags, runtime: &Runtime) -> Cgroups {
     let driver = runtime.cgroup_driver.unwrap_or_else(|| flags.usable_cgroup_driver());
     if let Some(wanted) = flags.cgroup_driver.filter(|wanted| *wanted != driver) {
-        let why = if wanted == flags.usable_cgroup_driver() { "the runtime has it" } else { "systemd does not run" };
+        let why = if wanted == flags.usable_cgroup_driver() { "the runtime uses it" } else { "systemd is not running" };
         tracing::warn!("the cgroup driver is {}, not {}: {why}", driver.name(), wanted.name());
     }
     Cgroups::new(&flags.cgroup_root).with_driver(driver)

@@ -307,7 +307,7 @@ impl Runtime {
     /// A folder on the file system of the images.
     pub async fn image_folder(&self) -> Result<String> {
         let all: ImageFilesystems = self.call_images("ImageFsInfo", ()).await?;
-        Ok(all.items.into_iter().find_map(|usage| usage.mountpoint).context("the runtime names no file system")?.id)
+        Ok(all.items.into_iter().find_map(|usage| usage.mountpoint).context("the runtime reports no file system")?.id)
     }
 }
 

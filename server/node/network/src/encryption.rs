@@ -77,7 +77,7 @@ impl Encryption {
         let written =
             async { anyhow::Ok(tokio::time::timeout(PUBLISH_LIMIT, client.merge(&path, patch.json())).await??) };
         if let Err(error) = written.await {
-            tracing::warn!("other nodes lack this one's WireGuard key: {error:#}");
+            tracing::warn!("cannot publish this node's WireGuard key: {error:#}");
         }
     }
 }

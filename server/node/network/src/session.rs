@@ -37,7 +37,7 @@ pub async fn supervise(options: Options, cluster_dns: watch::Sender<Vec<IpAddr>>
         if let Err(error) =
             contain_future(Part::Network, Box::pin(session)).await.unwrap_or_else(|panic| Err(panic.into()))
         {
-            tracing::error!("the node's network starts over: {error:#}");
+            tracing::error!("restarting the node's network: {error:#}");
         }
         sleep(RETRY_PAUSE).await;
     }
@@ -150,7 +150,10 @@ impl<'a> Session<'a> {
 
     async fn update_routes(&mut self) -> Result<()> {
         let own = self.state.dataplane.read().cluster().node(&self.options.node).cloned();
-        ensure!(own.as_ref().is_none_or(|own| own.subnets == self.state.node.subnets), "the Node has other podCIDRs");
+        ensure!(
+            own.as_ref().is_none_or(|own| own.subnets == self.state.node.subnets),
+            "the Node's podCIDRs have changed"
+        );
         if let Some((routes, _)) = &mut self.pod_network {
             routes.update().await?;
             if let (Some(encryption), Some(own)) = (&routes.encryption, own) {

@@ -61,7 +61,7 @@ impl State {
             match self.transact(false).await {
                 Ok(()) if *self.is_programmed.borrow() => return Ok(()),
                 Ok(()) => tracing::warn!("loading all rules again: another program has changed them"),
-                Err(error) => tracing::warn!("loading all rules anew: {error:#}"),
+                Err(error) => tracing::warn!("reloading all rules: {error:#}"),
             }
         }
         for family in [Family::V4, Family::V6].into_iter().filter(|family| !self.node.families().contains(family)) {
@@ -136,8 +136,9 @@ impl State {
         // Where announcements are missing, only the number of transactions tells of another program's.
         let was_alone = || before.zip(generation()).is_none_or(|(old, new)| new.wrapping_sub(old) <= own.into());
         let is_intact = if all {
-            *monitor =
-                Monitor::open().inspect_err(|error| tracing::warn!(%error, "changes of the rules go unnoticed")).ok();
+            *monitor = Monitor::open()
+                .inspect_err(|error| tracing::warn!(%error, "cannot watch for changes of the rules"))
+                .ok();
             self.has_foreign_changes.store(true, Ordering::Relaxed);
             was_alone()
         } else {

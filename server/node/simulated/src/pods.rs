@@ -76,7 +76,7 @@ pub(crate) async fn run(
 fn dispatch(node: &Arc<Node>, tasks: &mut Tasks, pod: &Pod) {
     let known = match contain(Part::Pod, || reduced(pod)) {
         Ok(known) => known,
-        Err(error) => return tracing::warn!(%error, "a pod that cannot be read"),
+        Err(error) => return tracing::warn!(%error, "cannot read a pod"),
     };
     if let Some(task) = tasks.get(pod.metadata().uid()) {
         task.send_replace(known);

@@ -26,7 +26,7 @@ pub(in crate::authentication) async fn authenticate(check: &mut TokenCheck<'_>) 
         providers.find(|provider| token.claims["iss"] == provider.issuer.url.as_str()).ok_or(TokenError::Foreign)?;
     let fetch = async {
         let keys = fetch_keys(api, &provider.issuer).await;
-        keys.inspect_err(|why| tracing::warn!(issuer = provider.issuer.url, why, "no keys were fetched")).ok()
+        keys.inspect_err(|why| tracing::warn!(issuer = provider.issuer.url, why, "cannot fetch the issuer's keys")).ok()
     };
     let identity = match provider.keys.verifies(&token, fetch).await {
         true => identity(provider, &token.claims, api.now_us() as f64 / 1e6),

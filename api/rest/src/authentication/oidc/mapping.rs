@@ -66,7 +66,7 @@ impl ClaimMappings {
         } else if [username, groups].iter().any(|mapping| mapping.has_wrong_prefix()) {
             Err("claimMappings: prefix is required with claim, and only with it; it may be empty")
         } else if extra.iter().any(|extra| extra.key.split_once('/').is_none_or(|(domain, _)| is_reserved(domain))) {
-            Err("claimMappings.extra: a key is a domain-prefixed path, outside k8s.io and kubernetes.io")
+            Err("claimMappings.extra: a key must be a domain-prefixed path, outside k8s.io and kubernetes.io")
         } else if rules.iter().any(|rule| rule.claim.is_empty() == rule.expression.is_none()) {
             Err("claimValidationRules: exactly one of claim and expression is required")
         } else if username.expression.as_ref().is_some_and(|name| name.source.contains("claims.email"))
@@ -116,7 +116,9 @@ pub(super) fn strings(value: &Value, prefix: &str) -> Result<Vec<String>, String
     let items = value.as_array().map_or(std::slice::from_ref(value), |items| items);
     let given = items.iter().filter(|item| !item.is_null() && **item != "");
     given
-        .map(|item| item.as_str().map(|text| format!("{prefix}{text}")).ok_or_else(|| format!("{item} is no string")))
+        .map(|item| {
+            item.as_str().map(|text| format!("{prefix}{text}")).ok_or_else(|| format!("{item} is not a string"))
+        })
         .collect()
 }
 

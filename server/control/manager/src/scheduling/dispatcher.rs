@@ -15,6 +15,7 @@ use server_scheduler::{
     Action, Binding, ExtenderCall, Failure, GangStatus, Outcome, Pod, Request, Resource, WriteError, Writes,
 };
 use tokio::sync::mpsc;
+use tracing::{Instrument, Span};
 
 use super::extenders;
 use crate::completion::Completion;
@@ -38,11 +39,13 @@ impl Dispatcher {
     /// Binds pods and reports failures, all at once so that they share log entries.
     pub(super) async fn settle(self: Arc<Self>, bindings: Vec<Binding>, failures: Vec<Failure>) {
         let binding = join_all(bindings.iter().map(|binding| {
-            self.contained(Box::pin(self.bind(binding)), |message| Outcome::Failed(binding.pod.clone(), message))
+            let work = Box::pin(self.bind(binding)).instrument(span(&binding.pod));
+            self.contained(work, |message| Outcome::Failed(binding.pod.clone(), message))
         }));
-        let failing = failures
-            .iter()
-            .map(|failure| self.contained(Box::pin(self.fail(failure)), |_| Outcome::NotEvicted(failure.pod.clone())));
+        let failing = failures.iter().map(|failure| {
+            let work = Box::pin(self.fail(failure)).instrument(span(&failure.pod));
+            self.contained(work, |_| Outcome::NotEvicted(failure.pod.clone()))
+        });
         join(binding, join_all(failing)).await;
         self.complete(Completion::PodsSettled(bindings.len() + failures.len()));
     }
@@ -127,8 +130,9 @@ impl Dispatcher {
     }
 
     pub(super) async fn call_extenders(self: Arc<Self>, extender_call: ExtenderCall) {
-        let result =
-            contain_future(Part::Scheduler, Box::pin(extenders::call_extenders(&self.options, extender_call))).await;
+        let span = span(&extender_call.pod);
+        let work = Box::pin(extenders::call_extenders(&self.options, extender_call));
+        let result = contain_future(Part::Scheduler, work).instrument(span).await;
         let result = result.unwrap_or_else(|panic| Err(panic.to_string()));
         self.complete(Completion::Scheduler(Outcome::ExtendersAnswered(result)));
     }
@@ -204,7 +208,7 @@ impl Dispatcher {
         let ((group, plural), (namespace, name)) = (resource.names(), key.split_once('/').unwrap_or(("", key)));
         let address = Address { group, plural, namespace: namespace.to_owned(), name: name.to_owned() };
         Box::pin(self.executor.api.call(&self.caller(), &address, verb)).await.inspect_err(|status| {
-            tracing::debug!(plural, key, message = status.message, "a request of the scheduler failed");
+            tracing::debug!(plural, key, error = status.message, "a request of the scheduler failed");
             if let Some(reason) = epoch_end(status) {
                 self.complete(Completion::EpochEnded(reason));
             }
@@ -224,7 +228,7 @@ impl Dispatcher {
             component: pod.scheduler_name().to_owned(),
         };
         if let Err(status) = Box::pin(self.executor.api.report(&self.caller(), &event)).await {
-            tracing::debug!(message = status.message, "an event was not recorded");
+            tracing::debug!(error = status.message, "cannot record an event");
         }
     }
 
@@ -240,4 +244,8 @@ fn key_of(pod: &Pod) -> String {
 
 fn is_pod(stored: &core::Pod, pod: &Pod) -> bool {
     stored.metadata().uid() == pod.uid
+}
+
+fn span(pod: &Pod) -> Span {
+    tracing::info_span!(target: "trireme_span", "schedule", namespace = pod.namespace(), name = &*pod.name)
 }

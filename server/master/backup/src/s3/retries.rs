@@ -102,7 +102,7 @@ impl Retries {
         if !is_transient || self.since.elapsed() + self.pause >= self.patience.limit {
             return Err(error);
         }
-        tracing::warn!("the store of backups is asked again in {} ms: {error:#}", self.pause.as_millis());
+        tracing::warn!("retrying the S3 request in {} ms: {error:#}", self.pause.as_millis());
         tokio::time::sleep(self.pause).await;
         self.pause = (self.pause * 2).min(self.patience.pause_max);
         Ok(())

@@ -72,7 +72,7 @@ impl EtcdPort {
     pub async fn bind(url: &str, is_store_only: bool, ca_pem: &str, pair: &CertifiedKey) -> Result<Self> {
         let (is_plain, address) = parse(url)?;
         if is_plain && !is_store_only {
-            bail!("{url}: only a store alone (--store-only) may listen in plain text, use https://");
+            bail!("{url}: plain text requires --store-only; use https://");
         }
         let tls = if is_plain { None } else { Some(watch::Sender::new(tls::mutual_server(ca_pem, pair)?)) };
         let listener =
@@ -130,7 +130,7 @@ fn parse(url: &str) -> Result<(bool, SocketAddr)> {
         _ => bail!("{url}: expected https:// or http://"),
     };
     let address = address.trim_end_matches('/');
-    let address = address.parse().with_context(|| format!("{url}: {address} is no <ip address>:<port>"))?;
+    let address = address.parse().with_context(|| format!("{url}: {address} is not <ip address>:<port>"))?;
     Ok((is_plain, address))
 }
 

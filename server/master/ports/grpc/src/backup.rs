@@ -27,10 +27,10 @@ pub(super) fn stream(
 ) -> Result<Chunks, Status> {
     if request.format() == v1::backup_request::Format::Etcd {
         if !request.passphrase.is_empty() {
-            return Err(Status::invalid_argument("etcd's format has no place for keys"));
+            return Err(Status::invalid_argument("etcd's format cannot include encryption keys"));
         }
         if request.history {
-            return Err(Status::invalid_argument("etcd's format has no place for the history of objects"));
+            return Err(Status::invalid_argument("etcd's format cannot include the history of objects"));
         }
         return Ok(chunks(move |send| send_all(&send, Export::new(&snapshot))));
     }

@@ -42,7 +42,7 @@ impl Service {
         // While a replaced master is a member under two ids, its name means the newer.
         let named = status.members.iter().rev().find(|m| m.member.name == text);
         let names: Vec<&str> = status.members.iter().map(|m| m.member.name.as_str()).collect();
-        let nobody = || Status::not_found(format!("no member is called {text}: there are {}", names.join(", ")));
+        let nobody = || Status::not_found(format!("no member is called {text}: the members are {}", names.join(", ")));
         named.map(|m| m.member.id).ok_or_else(nobody)
     }
 
@@ -108,7 +108,7 @@ impl v1::cluster_server::Cluster for Service {
         annotate("member", &wish.name);
         let ttl_s = if wish.ttl_s == 0 { TTL_S } else { u64::from(wish.ttl_s) };
         if ttl_s > TTL_MAX_S {
-            return Err(Status::invalid_argument(format!("a token lasts {TTL_MAX_S} s at most")));
+            return Err(Status::invalid_argument(format!("a token's lifetime must be at most {TTL_MAX_S} s")));
         }
         let token =
             Token::generate(&self.credentials.ca.borrow().ca_pem).map_err(|e| Status::internal(e.to_string()))?;

@@ -132,9 +132,9 @@ impl CheckedToken {
         let metadata = state.cluster_metadata().clone();
         // The time that comparing hashes takes tells an attacker nothing of the token.
         let stored = metadata.token(&shown.id).filter(|stored| shown.is_stored_as(&stored.hash));
-        let stored = stored.ok_or_else(|| denied("the token is not known here"))?.clone();
+        let stored = stored.ok_or_else(|| denied("the token is unknown"))?.clone();
         if stored.expires_s <= (now_us() / 1_000_000).unsigned_abs() {
-            return Err(denied("the token has ended"));
+            return Err(denied("the token has expired"));
         }
         if stored.replica && !request.replica {
             return Err(denied("the token is for a read replica (--replica)"));
@@ -197,7 +197,7 @@ fn certify(authority: Option<&CertificateAuthority>, request: &v1::JoinRequest) 
     }
     let authority = authority.ok_or_else(|| {
         Status::unavailable(
-            "this master does not hold the authority's key (ca.key in --tls-dir), so it cannot certify anybody: join through one that does, or issue certificates with `trireme certs issue`",
+            "this master cannot sign certificates without ca.key in --tls-dir: join through a master that has it, or issue certificates with `trireme certs issue`",
         )
     })?;
     let host =

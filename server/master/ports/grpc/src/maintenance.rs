@@ -47,7 +47,7 @@ impl v1::maintenance_server::Maintenance for Service {
         match proposed.map_err(|error| status::from_propose_error(&error))?.into_iter().next() {
             Some(Outcome::Compacted { revision: floor }) => Ok(Response::new(v1::CompactResponse { floor })),
             Some(Outcome::Refused(refusal)) => Err(status::refused(&refusal)),
-            other => Err(Status::internal(format!("a compaction came to {other:?}"))),
+            other => Err(Status::internal(format!("unexpected outcome of a compaction: {other:?}"))),
         }
     }
 

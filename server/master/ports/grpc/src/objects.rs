@@ -57,7 +57,7 @@ impl v1::objects_server::Objects for Service {
         let target = list
             .target
             .filter(|target| target.name.is_empty())
-            .ok_or_else(|| invalid("a list has a target without a name"))?;
+            .ok_or_else(|| invalid("target.name must be empty for a list"))?;
         // Later pages have the version of the first.
         let has_version = !list.resource_version.is_empty() && list.continue_token.is_empty();
         let call = call
@@ -92,7 +92,7 @@ impl v1::objects_server::Objects for Service {
         let target = watch
             .target
             .filter(|target| target.subresource.is_empty())
-            .ok_or_else(|| invalid("a watch has a target without a subresource"))?;
+            .ok_or_else(|| invalid("target.subresource must be empty for a watch"))?;
         let begins_now = watch.resource_version.is_empty();
         let call = call
             .with("watch", "true")

@@ -78,7 +78,7 @@ impl RestCall {
     pub(super) fn at(self, moment: &str) -> Result<Self, Status> {
         match moment {
             "" => Ok(self),
-            _ if moment.contains('/') => Err(invalid("at is a time or a revision")),
+            _ if moment.contains('/') => Err(invalid("at must be a time or a revision")),
             _ => Ok(Self { root: format!("/trireme/at/{}", escaped(moment)), ..self }),
         }
     }
@@ -150,12 +150,12 @@ pub(super) fn invalid(message: impl Into<String>) -> Status {
 /// The whole body of a response.
 pub(super) async fn read(response: Response) -> Result<Bytes, Status> {
     let body = axum::body::to_bytes(response.into_body(), ANSWER_BYTES_MAX).await;
-    body.map_err(|error| Status::resource_exhausted(format!("the answer cannot be made a message: {error}")))
+    body.map_err(|error| Status::resource_exhausted(format!("cannot encode the response: {error}")))
 }
 
 /// Decodes an answer, or a part of it.
 pub(super) fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Status> {
-    api_json::from_slice(json).map_err(|error| Status::internal(format!("the API's answer cannot be read: {error}")))
+    api_json::from_slice(json).map_err(|error| Status::internal(format!("cannot read the API's response: {error}")))
 }
 
 /// The gRPC status of a `metav1.Status`.
@@ -188,7 +188,7 @@ pub(super) fn failure(http_code: u64, status: &Value) -> Status {
 pub(super) fn path(target: &v1::ObjectRef) -> Result<String, Status> {
     let v1::ObjectRef { api_version, resource, namespace, name, subresource } = target;
     if matches!(subresource.as_str(), "attach" | "exec" | "log" | "portforward" | "proxy") || resource == "watch" {
-        return Err(invalid("target: a stream is no object"));
+        return Err(invalid("target: streaming subresources are not supported"));
     }
     let mut segments = api_version
         .split_once('/')
@@ -204,7 +204,7 @@ pub(super) fn path(target: &v1::ObjectRef) -> Result<String, Status> {
     }
     if segments.iter().any(|segment| segment.is_empty() || segment.contains('/')) {
         return Err(invalid(
-            "target: api_version, resource and a subresource's name are required, and no part has a '/'",
+            "target: api_version, resource and a subresource's name are required, and must not contain '/'",
         ));
     }
     Ok(segments.iter().fold(String::new(), |path, segment| path + "/" + &escaped(segment)))

@@ -21,10 +21,10 @@ const NAME_BYTES_MAX: usize = 1024;
 pub(super) async fn revoke(node: &Node, request: &v1::RevokeRequest, until: Instant) -> Result<String, Status> {
     let v1::RevokeRequest { serials, users } = request;
     if !(1..=NAMES_MAX).contains(&(serials.len() + users.len())) {
-        return Err(Status::invalid_argument(format!("a call revokes 1 to {NAMES_MAX} serials and users")));
+        return Err(Status::invalid_argument(format!("a call must name 1 to {NAMES_MAX} serials and users")));
     }
     if serials.iter().chain(users).any(|name| !(1..=NAME_BYTES_MAX).contains(&name.len())) {
-        return Err(Status::invalid_argument(format!("a serial or a user has 1 to {NAME_BYTES_MAX} bytes")));
+        return Err(Status::invalid_argument(format!("a serial or a user must have 1 to {NAME_BYTES_MAX} bytes")));
     }
     annotate("serials", &serials.join(","));
     annotate("users", &users.join(","));

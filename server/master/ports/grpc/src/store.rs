@@ -120,7 +120,7 @@ impl v1::store_server::Store for Service {
         let prefix = match &keys {
             KeyRange { start, end: RangeEnd::Last } if start == LOWEST_KEY => Bytes::new(),
             keys if keys.is_single() || *keys == KeyRange::prefix(keys.start.clone()) => keys.start.clone(),
-            _ => return Err(Status::invalid_argument("a watch is of a key or a prefix")),
+            _ => return Err(Status::invalid_argument("a watch requires a key or a prefix")),
         };
         let after = match request.after {
             Some(after) => after,
@@ -148,7 +148,7 @@ impl v1::store_server::Store for Service {
         let write = StoreWrite::of("Txn", &request)?;
         let txn = txn::read(request.into_inner()).map_err(mark_not_applied)?;
         if !self.registry_is_free && txn.writes_to(&KeyRange::prefix(REGISTRY.into())) {
-            let message = "keys below /registry/ are written through the Kubernetes API";
+            let message = "keys below /registry/ must be written through the Kubernetes API";
             return Err(mark_not_applied(Status::permission_denied(message)));
         }
         let command = Command::EtcdTxn(txn.clone());

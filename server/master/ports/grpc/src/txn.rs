@@ -43,7 +43,7 @@ fn compare(compare: v1::Compare) -> Result<Compare, Status> {
         WireRelation::Less => Relation::Less,
         WireRelation::Greater => Relation::Greater,
     };
-    let operand = match compare.operand.ok_or_else(|| Status::invalid_argument("a compare with nothing"))? {
+    let operand = match compare.operand.ok_or_else(|| Status::invalid_argument("a compare must have an operand"))? {
         Wire::Version(version) => Operand::Version(version),
         Wire::CreateRevision(revision) => Operand::CreateRevision(revision),
         Wire::ModRevision(revision) => Operand::ModRevision(revision),
@@ -55,7 +55,7 @@ fn compare(compare: v1::Compare) -> Result<Compare, Status> {
 
 fn operation(op: v1::Op) -> Result<Op, Status> {
     use v1::op::Op as Wire;
-    Ok(match op.op.ok_or_else(|| Status::invalid_argument("an operation that does nothing"))? {
+    Ok(match op.op.ok_or_else(|| Status::invalid_argument("an operation must not be empty"))? {
         Wire::Range(read) => Op::Range(RangeRead {
             keys: range(read.keys)?,
             revision: None,
@@ -152,10 +152,14 @@ mod tests {
         check("a put", op(put("a")), Ok(()));
         check("a put of no key", op(put("")), Err("key must not be empty"));
         check("a put in a transaction within", op(v1::op::Op::Txn(op(put("")))), Err("key must not be empty"));
-        check("a deletion of no keys", op(v1::op::Op::Delete(v1::DeleteOp::default())), Err("no keys are named"));
+        check(
+            "a deletion of no keys",
+            op(v1::op::Op::Delete(v1::DeleteOp::default())),
+            Err("a key, a prefix or a range is required"),
+        );
         let bare = v1::Compare { keys: key("a"), ..Default::default() };
         let compares = v1::TxnRequest { compares: vec![bare], ..Default::default() };
-        check("a compare without an operand", compares, Err("a compare with nothing"));
+        check("a compare without an operand", compares, Err("a compare must have an operand"));
         let many = (0..1025).map(|_| v1::Op { op: Some(put("a")) }).collect();
         let many = v1::TxnRequest { then: many, ..Default::default() };
         check("too much", many, Err("more than 1024 operations"));

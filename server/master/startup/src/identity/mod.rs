@@ -38,8 +38,7 @@ impl MemberIdentity {
             replica: args.replica,
             tls_dir: args.tls_dir.clone(),
         };
-        let joined =
-            systemd::waiting_for_peers("waits to be taken into the cluster", trireme_join::run(&options)).await?;
+        let joined = systemd::waiting_for_peers("waiting to join the cluster", trireme_join::run(&options)).await?;
         Ok(Self { id: joined.id, cluster_id: joined.cluster_id })
     }
 }

@@ -140,7 +140,7 @@ impl Monitor {
         if is_dead(&peers, is_heard) {
             match self.mark_unknown(node, revision, epoch).await {
                 Ok(()) => tracing::warn!(node = name, "neither masters nor peers reach the node"),
-                Err(status) => tracing::debug!(node = name, message = status.message, "cannot mark the node"),
+                Err(status) => tracing::debug!(node = name, error = status.message, "cannot mark the node"),
             }
         }
     }

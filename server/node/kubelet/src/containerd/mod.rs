@@ -129,7 +129,7 @@ impl Containerd {
             if let Err(error) = self.launch().await {
                 tracing::error!("{error:#}");
             } else {
-                tracing::warn!("containerd had ended, and was started again");
+                tracing::warn!("containerd had exited, and was restarted");
             }
         }
     }
@@ -142,7 +142,7 @@ impl Containerd {
                 sleep(POLL).await;
             }
         };
-        timeout(START_LIMIT, gone).await.context("containerd does not end")
+        timeout(START_LIMIT, gone).await.context("containerd did not exit")
     }
 
     /// The process behind the socket.

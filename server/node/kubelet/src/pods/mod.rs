@@ -26,6 +26,7 @@ use server_pod_planner::spec::limits::is_static;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
+use tracing::Instrument;
 
 use crate::cluster::uid;
 use crate::context::Context;
@@ -168,7 +169,8 @@ impl Dispatcher {
 
     fn spawn(&mut self, workers: impl IntoIterator<Item = Worker>) {
         for worker in workers {
-            self.tasks.spawn(worker.run());
+            let span = worker.span();
+            self.tasks.spawn(worker.run().instrument(span));
         }
     }
 }

@@ -34,7 +34,7 @@ pub async fn run(client: &Client, handle: &PodHandle) -> Infallible {
         if let Err(error) = &outcome
             && !matches!(error.code(), 404 | 409)
         {
-            tracing::warn!(pod = pod_path(&handle.pod()), %error, "cannot write the status");
+            tracing::warn!(%error, "cannot write the status");
         }
         tokio::select! {
             _ = reports.changed() => {}

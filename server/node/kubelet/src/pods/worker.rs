@@ -15,11 +15,12 @@ use server_pod_planner::spec::limits::{Amounts, Limits};
 use server_pod_planner::sync::{self, Action, Failure, Fencing, Kill, Observed, State, Target, report, resize};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
+use tracing::{Instrument, Span};
 
 use super::actions::{Done, Executor, Failed, Warning, record_backoffs};
 use super::prober::Probers;
 use super::{admission, fencing, observe, status_writer};
-use crate::cluster::{pod_path, uid};
+use crate::cluster::uid;
 use crate::context::Context;
 use crate::counters::{self, POD_STARTS, POD_WORK, REJECTIONS};
 use crate::host::cgroups::BURSTABLE;
@@ -86,6 +87,13 @@ impl Worker {
         }
     }
 
+    /// The span in which the worker runs. An orphan may have only a UID.
+    pub fn span(&self) -> Span {
+        let namespace = self.pod.metadata().namespace();
+        let name = self.pod.metadata().name();
+        tracing::info_span!(target: "trireme_span", "pod", namespace, name, uid = uid(&self.pod))
+    }
+
     /// Runs until the pod is removed and nothing is left of it.
     pub async fn run(mut self) {
         let (context, handle) = (self.context.clone(), self.handle.clone());
@@ -121,7 +129,7 @@ impl Worker {
                     }
                 };
             let again_at_us = outcome.unwrap_or_else(|error| {
-                tracing::warn!(pod = pod_path(&self.pod), "{error:#}");
+                tracing::warn!(error = format!("{error:#}"), "cannot sync the pod");
                 Some(now_us() + RETRY_US)
             });
             tokio::select! {
@@ -315,7 +323,7 @@ impl Worker {
             volumes: self.volumes.clone(),
         };
         let creates = matches!(action, Action::Mount | Action::RunSandbox { .. } | Action::Start { .. });
-        self.tasks.spawn(async move {
+        let task = async move {
             let begun = Instant::now();
             let (target, outcome) =
                 (action.target(), contain_future(Part::Pod, Box::pin(executor.execute(action))).await);
@@ -328,7 +336,8 @@ impl Worker {
                     Err(Failed { reason: EVENT_REASON, message: panic.to_string(), warning: Warning::Message })
                 }),
             )
-        });
+        };
+        self.tasks.spawn(task.in_current_span());
     }
 
     fn finish(&mut self, target: Target, outcome: Result<Done, Failed>) {

@@ -92,7 +92,7 @@ async fn follow(context: Arc<Context>, plugin: Arc<DevicePlugin>) {
         () = plugin.stop.notified() => {}
         outcome = Box::pin(take_lists(&context, &plugin)) => {
             let error = outcome.err().map(|error| format!("{error:#}"));
-            tracing::warn!(resource = plugin.resource, error, "a device plugin has gone");
+            tracing::warn!(resource = plugin.resource, error, "a device plugin has disconnected");
         }
     }
     let mut plugins = context.resources.plugins.lock();

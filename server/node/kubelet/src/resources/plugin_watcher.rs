@@ -105,7 +105,7 @@ async fn register(context: &Arc<Context>, socket: &Path) -> Result<Plugin> {
         "DevicePlugin" => {
             device_plugins::connect(context, name, endpoint, &supported_versions).await.map(Plugin::Other)
         }
-        other => Err(anyhow!("this node takes no plugins of type {other}")),
+        other => Err(anyhow!("plugins of type {other} are not supported")),
     };
     let error = outcome.as_ref().err().map(|error| format!("{error:#}")).unwrap_or_default();
     let status = RegistrationStatus { plugin_registered: outcome.is_ok(), error };

@@ -78,7 +78,7 @@ async fn certificate(context: &Context, pod: &Pod, source: &PodCertificateProjec
         "ECDSAP256" => &rcgen::PKCS_ECDSA_P256_SHA256,
         "ECDSAP384" => &rcgen::PKCS_ECDSA_P384_SHA384,
         "ED25519" => &rcgen::PKCS_ED25519,
-        other => bail!("this node makes no {other} keys: use ECDSAP256, ECDSAP384 or ED25519"),
+        other => bail!("the key type {other} is not supported: use ECDSAP256, ECDSAP384 or ED25519"),
     })?;
     let mut stub = rcgen::CertificateParams::default();
     stub.distinguished_name = rcgen::DistinguishedName::new();

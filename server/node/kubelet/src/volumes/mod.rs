@@ -32,6 +32,7 @@ use server_pod_planner::spec::volumes::{
     claim_name, group, has_run, inline_source, mount_options, needed, nfs_export, refusal,
 };
 use tokio::task::JoinSet;
+use tracing::Instrument;
 
 use crate::cluster::{path_beside, uid};
 use crate::context::Context;
@@ -98,7 +99,8 @@ impl Volumes {
         projection: Projection,
     ) -> Result<Volume> {
         let path = context.dirs(&handle.pod()).own_volume(projecting_plugin(source), source.name());
-        self.refreshers.spawn(projected::Writer::set_up(context, handle, projection, &path).await?.keep_fresh());
+        let writer = projected::Writer::set_up(context, handle, projection, &path).await?;
+        self.refreshers.spawn(writer.keep_fresh().in_current_span());
         Ok(Volume { path, read_only: true, relabel: true })
     }
 
@@ -134,12 +136,9 @@ impl Volumes {
                 Box::pin(local::mount(context, source.local(), &path, &options, read_only)).await?;
             }
             if !read_only {
-                self.refreshers.spawn(csi::expansion::keep_local_expanded(
-                    context.clone(),
-                    pod.clone(),
-                    persistent.clone(),
-                    path.clone(),
-                ));
+                let expanding =
+                    csi::expansion::keep_local_expanded(context.clone(), pod.clone(), persistent.clone(), path.clone());
+                self.refreshers.spawn(expanding.in_current_span());
             }
             // A pod that runs keeps the access to its files.
             let is_shared = other_users(context, pod, volume).contains(&true);
@@ -158,11 +157,11 @@ impl Volumes {
         } else if source.csi().is_present() {
             let published = Box::pin(csi::Published::set_up(context, handle, volume, persistent.as_ref())).await?;
             let (path, takes_fs_group) = (published.path().to_owned(), published.takes_fs_group());
-            self.refreshers.spawn(published.keep_fresh());
+            self.refreshers.spawn(published.keep_fresh().in_current_span());
             let relabel = mounts::has_labels(&path);
             (path, takes_fs_group, relabel)
         } else {
-            bail!("this node does not have the volume's type: use a CSI driver");
+            bail!("this node does not support the volume's type: use a CSI driver");
         };
         if takes_fs_group && !read_only {
             ownership::apply_fs_group(pod, &path).await?;

@@ -30,7 +30,7 @@ fn pinned(file: &File) -> String {
 
 /// Opens a path in a volume. What is missing of it is made as folders, with the volume's mode.
 fn open_or_create(volume: &Path, path: &str) -> Result<File> {
-    ensure!(volume.is_dir(), "the volume is not a folder");
+    ensure!(volume.is_dir(), "the volume is not a directory");
     let (mut reached, mut walked) = (File::open(volume)?, PathBuf::new());
     for part in Path::new(path).components() {
         ensure!(matches!(part, Component::Normal(_) | Component::CurDir), "it must be relative, and without '..'");

@@ -99,7 +99,7 @@ impl Sandboxes {
                 };
                 // The sandbox may be ending.
                 if let Err(error) = connected.await {
-                    tracing::debug!(%address, "a pod cannot be connected again: {error:#}");
+                    tracing::debug!(%address, "cannot reconnect a pod: {error:#}");
                 }
             }
         }

@@ -144,6 +144,6 @@ impl NewInstance<'_> {
             return Ok(Signal::RuntimeDefault);
         };
         self.context.runtime.require(Feature::StopSignals, "lifecycle.stopSignal")?;
-        Signal::from_str_name(name).with_context(|| format!("this node does not stop containers with {name}"))
+        Signal::from_str_name(name).with_context(|| format!("the stop signal {name} is not supported on this node"))
     }
 }

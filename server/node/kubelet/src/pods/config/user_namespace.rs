@@ -58,7 +58,7 @@ fn block(pods_dir: &Path, pod_dir: &Path) -> Result<Block> {
     }
     let pool = pool(&machine::read("/etc/subuid"), &machine::read("/etc/subgid")).map_err(Error::msg)?;
     let taken = files::list(pods_dir).iter().filter_map(|folder| read(folder)).map(|block| block.host_id).collect();
-    let host_id = allocate(&pool, &taken).context("other pods have all the ids for user namespaces")?;
+    let host_id = allocate(&pool, &taken).context("all id ranges for user namespaces are in use")?;
     let block = Block { host_id, container_id: 0, length: IDS_PER_POD };
     let record = api_json::to_value(&Record { uid_mappings: [block], gid_mappings: [block] })?;
     files::make_folder(pod_dir, 0o750)?;

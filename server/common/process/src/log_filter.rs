@@ -1,0 +1,53 @@
+//! Expansion of the `--log` filter into the directives that the logger gets.
+
+/// Enables the spans of requests, reconciliations and pods. They share this target, so that a filter for one module keeps its
+/// lines' context. A later directive for the same target replaces it.
+const SPANS: &str = "trireme_span=info";
+
+/// Log targets of release 0.2.0, each with the target of the same code.
+const RENAMED: [(&str, &str); 2] =
+    [("trireme_endpoints", "trireme_operations"), ("trireme_endpoints::upgrade", "trireme_upgrade")];
+
+/// Adds the directive for spans, and translates the targets of earlier releases. An empty filter logs errors.
+pub fn expand(filter: &str) -> String {
+    let given: Vec<_> = filter.split(',').filter(|directive| !directive.is_empty()).collect();
+    if given.is_empty() {
+        return format!("{SPANS},error");
+    }
+    let mut inherited = vec![SPANS.to_owned()];
+    let mut named = Vec::new();
+    for directive in given {
+        let (target, rest) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
+        for (old, new) in RENAMED {
+            if let Some(module) = target.strip_prefix(old) {
+                named.push(format!("{new}{module}{rest}"));
+            } else if old.starts_with(target) && !new.starts_with(target) {
+                inherited.push(format!("{new}{rest}"));
+            }
+        }
+        named.push(directive.to_owned());
+    }
+    // Of two directives for one target the later wins, so a module's own level follows the one it inherits.
+    [inherited, named].concat().join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filters_get_spans_and_renamed_targets() {
+        for (filter, expected) in [
+            ("", "error"),
+            ("info,trireme=debug,trireme_span=off", "info,trireme=debug,trireme_span=off"),
+            ("trireme_endpoints=debug", "trireme_upgrade=debug,trireme_operations=debug,trireme_endpoints=debug"),
+            ("trireme_endpoints::ca_rotation", "trireme_operations::ca_rotation,trireme_endpoints::ca_rotation"),
+            (
+                "trireme_endpoints::upgrade=off",
+                "trireme_operations::upgrade=off,trireme_upgrade=off,trireme_endpoints::upgrade=off",
+            ),
+        ] {
+            assert_eq!(expand(filter), format!("trireme_span=info,{expected}"));
+        }
+    }
+}
