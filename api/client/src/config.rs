@@ -1,11 +1,10 @@
 //! Connecting from a kubeconfig, or from a pod's ServiceAccount.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use api_json::Value;
+use api_kubeconfig::{Content, Kubeconfig, endpoint};
 use granit_parser::{Event, Parser, ScalarStyle};
 
 use crate::masters::Token;
@@ -14,8 +13,6 @@ use crate::{Client, Error, Options, Tls};
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Long enough for several elections, and for all masters to restart.
 const DEADLINE: Duration = Duration::from_secs(60);
-/// To ignore one of these would connect as somebody else.
-const UNSUPPORTED: [&str; 4] = ["exec.command", "auth-provider.name", "as", "username"];
 
 /// Where a cluster is, and who the client is. Change its options before [`Config::connect`], if needed.
 #[derive(Clone, Debug)]
@@ -63,23 +60,28 @@ impl Config {
     /// # Errors
     /// [`Error::Setup`] when the file cannot be read or used.
     pub fn from_kubeconfig(path: &Path) -> Result<Self, Error> {
-        let file = Kubeconfig::read(path)?;
-        let context = file.section("context", "current-context")?;
-        let cluster = file.section("cluster", &format!("{context}cluster"))?;
-        let user = file.section("user", &format!("{context}user"))?;
-        if let Some(field) = UNSUPPORTED.iter().find(|field| file.get(&user, field).is_some()) {
-            return Err(file.error(format!("{field} is not supported; use a certificate or a token")));
+        let invalid = |error: api_kubeconfig::Error| Error::Setup(format!("{}: {error}", path.display()));
+        let file = Kubeconfig::read(path, parse_yaml).map_err(|error| Error::Setup(error.to_string()))?;
+        let context = file.context(None).map_err(invalid)?;
+        let cluster = file.cluster(&context.cluster).map_err(invalid)?;
+        let user = file.user(&context.user).map_err(invalid)?;
+        // Ignoring one of these would connect as somebody else.
+        if user.exec.is_some()
+            || user.auth_provider.is_some()
+            || user.impersonate.is_some()
+            || !user.username.is_empty()
+        {
+            let reason = "exec, auth-provider, as and username are not supported; use a certificate or a token";
+            return Err(Error::Setup(format!("{}: {reason}", path.display())));
         }
-        let server = file.get(&cluster, "server").and_then(|server| server.strip_prefix("https://"));
-        let server = server.ok_or_else(|| file.error("server must begin with https://"))?;
-        let ca_pem = file.pem(&cluster, "certificate-authority")?;
+        let optional = |content: &Content| if content.is_set() { content.pem() } else { Ok(String::new()) };
         let tls = Tls {
-            ca_pem: ca_pem.ok_or_else(|| file.error("certificate-authority is required"))?,
-            cert_pem: file.pem(&user, "client-certificate")?.unwrap_or_default(),
-            key_pem: file.pem(&user, "client-key")?.unwrap_or_default(),
+            ca_pem: cluster.certificate_authority.pem().map_err(invalid)?,
+            cert_pem: optional(&user.client_certificate).map_err(invalid)?,
+            key_pem: optional(&user.client_key).map_err(invalid)?,
         };
-        let token = file.get(&user, "token").map(|token| Token::Text(token.to_owned()));
-        Ok(Self::new(server.trim_end_matches('/'), tls, file.path(&user, "tokenFile").map(Token::File).or(token)))
+        let token = user.token_file.map(Token::File).or(user.token.map(Token::Text));
+        Ok(Self::new(&endpoint(&cluster.server).map_err(invalid)?, tls, token))
     }
 
     fn new(master: &str, tls: Tls, token: Option<Token>) -> Self {
@@ -103,92 +105,31 @@ fn read(path: &Path) -> Result<String, Error> {
     std::fs::read_to_string(path).map_err(|error| Error::Setup(format!("{}: {error}", path.display())))
 }
 
-/// The scalars of a kubeconfig, by paths such as `users.0.user.token`.
-struct Kubeconfig<'a> {
-    location: &'a Path,
-    scalars: BTreeMap<String, String>,
-}
-
-/// The position in an open sequence or mapping.
-enum Position {
-    Index(usize),
-    BeforeKey,
-    Key(String),
-}
-
-impl<'a> Kubeconfig<'a> {
-    fn read(location: &'a Path) -> Result<Self, Error> {
-        let mut file = Self { location, scalars: BTreeMap::new() };
-        let text = read(location)?;
-        let mut open = Vec::new();
-        for event in Parser::new_from_str(&text) {
-            match event.map_err(|error| file.error(error))?.0 {
-                Event::MappingStart(..) => open.push(Position::BeforeKey),
-                Event::SequenceStart(..) => open.push(Position::Index(0)),
-                Event::MappingEnd | Event::SequenceEnd => {
-                    open.pop();
-                    advance(&mut open, "");
-                }
-                Event::Scalar(value, style, ..) => {
-                    let is_null = value.is_empty() || (style == ScalarStyle::Plain && matches!(&*value, "null" | "~"));
-                    if let (Some(path), false) = (path_of_value(&open), is_null) {
-                        file.scalars.insert(path, value.to_string());
-                    }
-                    advance(&mut open, &value);
-                }
-                Event::Alias(..) => return Err(file.error("YAML aliases are not supported")),
-                _ => {}
+/// The first YAML document, with all scalars as strings or null.
+fn parse_yaml(bytes: &[u8]) -> Result<Value, String> {
+    let text = String::from_utf8_lossy(bytes);
+    // The items of each open collection. A mapping's keys and values alternate.
+    let mut open: Vec<Vec<Value>> = Vec::new();
+    for event in Parser::new_from_str(&text) {
+        let value: Value = match event.map_err(|error| error.to_string())?.0 {
+            Event::MappingStart(..) | Event::SequenceStart(..) => {
+                open.push(Vec::new());
+                continue;
             }
-        }
-        Ok(file)
-    }
-
-    fn error(&self, why: impl std::fmt::Display) -> Error {
-        Error::Setup(format!("{}: {why}", self.location.display()))
-    }
-
-    fn get(&self, section: &str, field: &str) -> Option<&str> {
-        self.scalars.get(&format!("{section}{field}")).map(String::as_str)
-    }
-
-    /// The prefix of the context, cluster or user that another field names.
-    fn section(&self, kind: &str, reference: &str) -> Result<String, Error> {
-        let wanted = self.get("", reference).unwrap_or_default();
-        let mut names = (0..).map_while(|index| self.get(&format!("{kind}s.{index}."), "name"));
-        let index = names.position(|name| name == wanted);
-        let index = index.ok_or_else(|| self.error(format!("there is no {kind} {wanted:?}")))?;
-        Ok(format!("{kind}s.{index}.{kind}."))
-    }
-
-    fn path(&self, section: &str, field: &str) -> Option<PathBuf> {
-        Some(self.location.parent()?.join(self.get(section, field)?))
-    }
-
-    fn pem(&self, section: &str, field: &str) -> Result<Option<String>, Error> {
-        let Some(data) = self.get(section, &format!("{field}-data")) else {
-            return self.path(section, field).map(|path| read(&path)).transpose();
+            Event::SequenceEnd => Value::Array(open.pop().unwrap_or_default()),
+            Event::MappingEnd => {
+                let items = open.pop().unwrap_or_default();
+                items.chunks(2).filter_map(|pair| Some((pair[0].as_str()?, pair.get(1)?.clone()))).collect()
+            }
+            Event::Scalar(value, ScalarStyle::Plain, ..) if matches!(&*value, "" | "null" | "~") => Value::Null,
+            Event::Scalar(value, ..) => Value::from(&*value),
+            Event::Alias(..) => return Err("YAML aliases are not supported".to_owned()),
+            _ => continue,
         };
-        let bytes = STANDARD.decode(data.trim()).map_err(|error| self.error(format!("{field}-data: {error}")))?;
-        Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
+        match open.last_mut() {
+            Some(items) => items.push(value),
+            None => return Ok(value),
+        }
     }
-}
-
-/// Moves past a node with this text.
-fn advance(open: &mut [Position], text: &str) {
-    let Some(position) = open.last_mut() else { return };
-    *position = match position {
-        Position::Index(index) => Position::Index(*index + 1),
-        Position::BeforeKey => Position::Key(text.to_owned()),
-        Position::Key(_) => Position::BeforeKey,
-    };
-}
-
-/// `None` where a key is expected.
-fn path_of_value(open: &[Position]) -> Option<String> {
-    let parts = open.iter().map(|position| match position {
-        Position::Index(index) => Some(index.to_string()),
-        Position::BeforeKey => None,
-        Position::Key(key) => Some(key.clone()),
-    });
-    Some(parts.collect::<Option<Vec<_>>>()?.join("."))
+    Ok(Value::Null)
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tracing_subscriber::EnvFilter;
 
 const DEFAULT_LOG: &str = "info,openraft=error";
@@ -12,10 +12,10 @@ const DEFAULT_LOG: &str = "info,openraft=error";
 #[derive(Debug, Parser)]
 #[command(name = "trireme", version, about)]
 struct Cli {
-    /// What to log: error, warn, info, debug, or directives like `raft_node=debug`.
+    /// Log filter: error, warn, info, debug, or directives like `raft_node=debug`.
     #[arg(long, global = true, env = "TRIREME_LOG", default_value = DEFAULT_LOG)]
     log: String,
-    /// Log as JSON, one object a line.
+    /// Log one JSON object per line.
     #[arg(long, global = true, env = "TRIREME_LOG_JSON")]
     log_json: bool,
     #[command(subcommand)]
@@ -24,68 +24,72 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Make this machine a master or a node, under systemd.
+    /// Install a master or a node on this machine, under systemd.
     Install(Box<trireme_install::Args>),
-    /// Take this machine out of its cluster, and remove what `install` has made.
+    /// Remove this machine from its cluster, and uninstall Trireme.
     Uninstall(trireme_install::uninstall::Args),
-    /// Give all machines of an installation a new binary, one after the other.
+    /// Upgrade all installed machines, one at a time.
     Upgrade(trireme_install::upgrade::Args),
     /// Print version and commit.
     Version(trireme_admin::version::Args),
-    /// Write the etcd snapshot and the keys from which a stock control plane goes on.
+    /// Export an etcd snapshot and keys for a stock control plane.
     Export(trireme_export::Args),
-    /// Check this machine and its cluster, and say what to do about each problem.
+    /// Check this machine and its cluster, and suggest fixes.
     Doctor(trireme_admin::doctor::Args),
-    /// Print a kubeconfig for a person, whose rights come from RBAC, or one that shows the cluster as it was.
+    /// Print a kubeconfig for a user, or for a past state.
     Kubeconfig(trireme_admin::user_kubeconfig::Args),
-    /// Show who changed what and when, or objects as they were.
+    /// Show who changed what and when, or past versions of objects.
     History(trireme_history::history::Args),
-    /// Take back a change, a deletion with all that went with it, or all that one user did.
+    /// Undo a change, a deletion, or everything that one user did.
     Undo(trireme_history::undo::Args),
-    /// Run a local copy of the cluster as it was, with simulated nodes, to try a fix on.
+    /// Run a local copy of a past state, with simulated nodes.
     Fork(trireme_history::fork::Args),
     /// Run one master.
     Server(Box<trireme_master::Args>),
     /// Run worker nodes.
     Agent(Box<trireme_agent::Args>),
-    /// Run one master and simulated nodes in one process, with nothing to configure.
+    /// Run a master and simulated nodes in one process, without setup.
     Dev(crate::dev::Args),
-    /// Make a folder for KUBEBUILDER_ASSETS, in which Trireme is envtest's kube-apiserver and etcd.
+    /// Create a KUBEBUILDER_ASSETS directory for envtest.
     Envtest(trireme_envtest::Args),
-    /// Run in etcd's place, with etcd's flags and data directory.
+    /// Replace etcd, with the same flags and data directory.
     Etcd(trireme_etcd_command::Args),
-    /// Run a front door: one address for the API of all masters.
+    /// Run a load balancer for the API of all masters.
     FrontDoor(crate::front_door::Args),
-    /// Run a node's pod network, service proxy and DNS beside a stock kubelet.
+    /// Run the pod network, service proxy and DNS for a stock kubelet.
     Network(trireme_agent::network::Args),
-    /// Watch the cluster: members, log, latencies, nodes, pods, controllers.
+    /// Show live status: members, latencies, nodes, pods, controllers.
     Top(trireme_admin::top::Args),
-    /// Ask a master, or the front door, whether it can serve: exit code 0 when it can.
+    /// Exit with 0 if a master or front door is ready.
     Health(trireme_admin::health::Args),
-    /// Save a backup of a cluster, look into one, restore a cluster from one.
+    /// Save, inspect and restore backups.
     Snapshot(trireme_admin::snapshot::Args),
-    /// Read a Kubernetes cluster: check it, rehearse it on this machine, or write a backup of it.
+    /// Check, rehearse or convert an existing Kubernetes cluster.
     Import(trireme_import::Args),
-    /// Print completions for a shell: `source <(trireme completion bash)`.
+    /// Print a shell completion script.
     Completion {
-        /// bash, zsh, fish, elvish or powershell.
+        /// Shell to complete for.
         shell: clap_complete::Shell,
     },
-    /// Write man pages, one a command, into a folder.
+    /// Write man pages into a directory.
     Man {
-        /// Made when it is missing.
-        folder: PathBuf,
+        /// Output directory; created if missing.
+        directory: PathBuf,
     },
-    /// Show the configuration in force.
+    /// Show the effective configuration.
     Config(crate::settings::ShowArgs),
-    /// Issue certificates for a cluster whose masters do not share a folder.
+    /// Issue, revoke and rotate certificates.
     Certs(trireme_admin::certs::Args),
     /// Rotate the keys that encrypt Secrets and sign tokens.
     Keys(trireme_admin::keys::Args),
-    /// Show the masters, and let them come and go.
+    /// Show, add and remove masters and nodes.
     Cluster(trireme_admin::cluster::Args),
-    /// Run a whole cluster as processes on this machine (what ./x up does).
+    /// Run a cluster of several processes on this machine.
     Local(trireme_local::Args),
+}
+
+fn command() -> clap::Command {
+    crate::help::extend(Cli::command())
 }
 
 /// Reads the command line and runs it.
@@ -99,8 +103,9 @@ pub fn run() -> Result<()> {
     if let Some(args) = trireme_etcd_command::Args::of_program(&line) {
         return block_on(trireme_etcd_command::run(args, start_logging));
     }
-    let line = crate::settings::merge(&Cli::command(), line)?;
-    let cli = Cli::parse_from(line);
+    let root = command();
+    let line = crate::settings::merge(&root, line)?;
+    let cli = Cli::from_arg_matches(&root.get_matches_from(line))?;
     // The log of a rehearsal's master would hide its report.
     let is_quiet = matches!(cli.command, Command::Import(_)) && cli.log == DEFAULT_LOG;
     // etcd's own flags configure its log.
@@ -138,11 +143,11 @@ pub fn run() -> Result<()> {
             Command::Snapshot(args) => trireme_admin::snapshot::run(args).await,
             Command::Import(args) => trireme_import::run(args).await,
             Command::Completion { shell } => {
-                clap_complete::generate(shell, &mut Cli::command(), "trireme", &mut std::io::stdout());
+                clap_complete::generate(shell, &mut command(), "trireme", &mut std::io::stdout());
                 Ok(())
             }
-            Command::Man { folder } => write_man_pages(&folder),
-            Command::Config(args) => crate::settings::run(args, Cli::command()),
+            Command::Man { directory } => write_man_pages(&directory),
+            Command::Config(args) => crate::settings::run(args, command()),
             Command::Certs(args) => trireme_admin::certs::run(args).await,
             Command::Keys(args) => trireme_admin::keys::run(args).await,
             Command::Cluster(args) => trireme_admin::cluster::run(args).await,
@@ -159,15 +164,16 @@ fn block_on(command: impl Future<Output = Result<()>>) -> Result<()> {
     result
 }
 
-fn write_man_pages(folder: &Path) -> Result<()> {
-    std::fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
-    clap_mangen::generate_to(Cli::command(), folder).with_context(|| format!("writing into {}", folder.display()))
+fn write_man_pages(directory: &Path) -> Result<()> {
+    std::fs::create_dir_all(directory).with_context(|| format!("creating {}", directory.display()))?;
+    clap_mangen::generate_to(command(), directory).with_context(|| format!("writing into {}", directory.display()))
 }
 
 fn start_logging(filter: &str, json: bool) {
-    let filter = EnvFilter::try_new(filter).unwrap_or_else(|_| EnvFilter::new("info"));
+    let filter =
+        EnvFilter::try_new(trireme_process::log_filter::expand(filter)).unwrap_or_else(|_| EnvFilter::new("info"));
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false);
-    if json { builder.json().init() } else { builder.init() }
+    if json { builder.json().with_span_list(false).init() } else { builder.init() }
 }
 
 #[cfg(test)]
@@ -181,7 +187,32 @@ mod tests {
 
     #[test]
     fn the_command_line_passes_the_assertions_of_clap() {
-        Cli::command().debug_assert();
+        command().debug_assert();
+    }
+
+    #[test]
+    fn the_help_lists_each_command_once() {
+        let help = command().render_help().to_string();
+        for name in command().get_subcommands().map(clap::Command::get_name) {
+            assert_eq!(help.matches(&format!("\n  {name} ")).count(), 1, "{name} needs a group in help.rs:\n{help}");
+        }
+    }
+
+    #[test]
+    fn every_command_has_examples_that_parse() {
+        let token = [8, 32, 64].map(|digits| "0".repeat(digits)).join(".");
+        let root = command();
+        let mut pending: Vec<_> = root.get_subcommands().collect();
+        while let Some(next) = pending.pop() {
+            pending.extend(next.get_subcommands());
+            let help = next.get_after_help().unwrap().to_string().replace("$TOKEN", &token);
+            let examples: Vec<_> = help.lines().filter(|line| line.starts_with("  trireme ")).collect();
+            assert!(!examples.is_empty(), "{} needs a line in examples.txt", next.get_name());
+            for example in examples {
+                let words = example.split_whitespace().take_while(|word| !matches!(*word, "#" | ">"));
+                root.clone().try_get_matches_from(words).unwrap_or_else(|error| panic!("{example}: {error}"));
+            }
+        }
     }
 
     /// Values are checked one by one, by commands that clap asserts on too.
@@ -190,7 +221,7 @@ mod tests {
         let flags =
             "--name=m --data-dir=d --tls-dir=t --join=a:1 --cluster-id=c --audit-policy-file=p --audit-log-path=l";
         let line: Vec<_> = ["trireme", "server"].into_iter().chain(flags.split(' ')).map(Into::into).collect();
-        assert_eq!(crate::settings::merge(&Cli::command(), line.clone()).unwrap(), line);
+        assert_eq!(crate::settings::merge(&command(), line.clone()).unwrap(), line);
     }
 
     const MILLISECOND: Option<Duration> = Some(Duration::from_millis(1));
@@ -257,7 +288,7 @@ mod tests {
 
     #[test]
     fn every_flag_for_a_time_takes_units_and_its_bare_number() {
-        let all = flags("", &Cli::command());
+        let all = flags("", &command());
         for &(name, unit) in TIMES {
             let (_, flag) = all.iter().find(|(found, _)| found == name).expect(name);
             // Kubernetes signs nothing for less than ten minutes.
@@ -278,8 +309,7 @@ mod tests {
             let takes = |value: &str| flag.get_value_names().is_some_and(|names| names[0] == value);
             takes("TIME") || name.split('-').any(|word| words.contains(&word)) && !takes("SIGNAL=TIME")
         };
-        let found: BTreeSet<String> =
-            flags("", &Cli::command()).into_iter().filter(is_time).map(|(name, _)| name).collect();
+        let found: BTreeSet<String> = flags("", &command()).into_iter().filter(is_time).map(|(name, _)| name).collect();
         assert_eq!(found, TIMES.iter().map(|(name, _)| (*name).to_owned()).collect());
     }
 }

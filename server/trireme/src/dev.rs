@@ -19,10 +19,10 @@ use trireme_process::{say, shutdown};
 /// `trireme dev`
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Folder of certificates, kubeconfig and data.
+    /// Directory for certificates, kubeconfig and data.
     #[arg(long, default_value = ".trireme-dev", env = "TRIREME_DIR")]
     dir: PathBuf,
-    /// Simulated nodes.
+    /// Number of simulated nodes.
     #[arg(long, default_value_t = 2)]
     nodes: usize,
     /// Address that the API listens on: 127.0.0.1, or 0.0.0.0 in a container with a published port.
@@ -31,7 +31,7 @@ pub struct Args {
     /// Port of the API.
     #[arg(long, default_value_t = 6443)]
     port: u16,
-    /// Port for other masters; none come, but the store listens.
+    /// Raft port. It must be free, although no other master connects.
     #[arg(long, default_value_t = 2380)]
     peer_port: u16,
 }

@@ -11,10 +11,10 @@ pub struct Args {
     /// Where the configuration lies.
     #[command(flatten)]
     _config: trireme_process::config_file::ConfigFile,
-    /// Where to listen.
+    /// Listen address.
     #[arg(long)]
     listen: SocketAddr,
-    /// API address of a master; given once for each that is known. They tell of the others.
+    /// API address of a master. Repeatable. Other masters are discovered.
     #[arg(long = "backend", required = true)]
     backends: Vec<SocketAddr>,
     /// The cluster's CA certificate.

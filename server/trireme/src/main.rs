@@ -7,6 +7,7 @@ mod allocators;
 mod cli;
 mod dev;
 mod front_door;
+mod help;
 mod k3s_hints;
 mod settings;
 #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]

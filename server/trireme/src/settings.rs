@@ -157,7 +157,7 @@ fn parse(text: impl AsRef<[u8]>) -> Result<BTreeMap<String, Vec<String>>> {
     let keys = match read.value {
         Value::Object(keys) => keys,
         Value::Null => return Ok(BTreeMap::new()),
-        _ => bail!("it is no mapping of settings to values"),
+        _ => bail!("it must be a mapping of settings to values"),
     };
     // A key without a value, such as a list whose items are commented out, is not set.
     keys.into_iter()
@@ -180,7 +180,7 @@ fn word(key: &str, value: &Value) -> Result<String> {
             Ok(text.to_ascii_lowercase())
         }
         Value::String(text) => Ok(text.to_string()),
-        _ => bail!("{key}: a word, a number or a list of them is expected"),
+        _ => bail!("{key}: expected a string, a number or a list of them"),
     }
 }
 
@@ -286,12 +286,12 @@ pub struct ShowArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum ConfigCommand {
-    /// Print every setting of a command as a configuration file, with where each value comes from.
+    /// Print a command's settings as a configuration file, with the source of each value.
     Show {
-        /// server, agent, front-door or install.
+        /// Command whose settings to show.
         #[arg(value_parser = clap::builder::PossibleValuesParser::new(COMMANDS))]
         command: String,
-        /// Flags as the command would get them.
+        /// Flags of that command.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<OsString>,
     },

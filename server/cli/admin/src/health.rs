@@ -1,23 +1,24 @@
 //! `trireme health`: asks a master, or the front door, whether it can serve.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use futures::future::LocalBoxFuture;
 use trireme_net::readiness;
+use trireme_pki::read_file;
 use trireme_process::say;
+
+use crate::kubeconfig::{HEADING, KubeconfigArgs};
 
 /// `trireme health`
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Address of the API.
-    #[arg(long, default_value = "127.0.0.1:6443")]
-    api: SocketAddr,
-    /// The cluster's CA certificate.
-    #[arg(long)]
-    ca: PathBuf,
+    #[command(flatten)]
+    access: KubeconfigArgs,
+    /// The cluster's CA certificate, instead of a kubeconfig. --server then defaults to 127.0.0.1:6443.
+    #[arg(long, conflicts_with_all = ["kubeconfig", "context"], help_heading = HEADING)]
+    ca: Option<PathBuf>,
     /// How long to wait for an answer: 2s, or milliseconds.
     #[arg(long, default_value_t = 2000, value_name = "TIME", value_parser = api_duration::flag::milliseconds::<u64>)]
     timeout_ms: u64,
@@ -26,12 +27,23 @@ pub struct Args {
 /// Runs the command.
 pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
-        let ca_pem = std::fs::read_to_string(&args.ca).with_context(|| format!("reading {}", args.ca.display()))?;
+        let (ca_pem, servers) = match &args.ca {
+            Some(ca) if args.access.servers.is_empty() => (read_file(ca)?, vec!["127.0.0.1:6443".to_owned()]),
+            Some(ca) => (read_file(ca)?, args.access.servers),
+            None => {
+                let current = args.access.current()?;
+                (current.cluster.certificate_authority.pem()?, args.access.endpoints(&current)?)
+            }
+        };
         let tls = trireme_pki::tls::anonymous_client(&ca_pem)?;
-        if !readiness::ready(args.api, &tls, Duration::from_millis(args.timeout_ms)).await {
-            bail!("{} is not ready", args.api);
+        for server in &servers {
+            for address in tokio::net::lookup_host(server).await.with_context(|| format!("resolving {server}"))? {
+                if readiness::ready(address, &tls, Duration::from_millis(args.timeout_ms)).await {
+                    say!("ready");
+                    return Ok(());
+                }
+            }
         }
-        say!("ready");
-        Ok(())
+        bail!("{} is not ready, or its certificate is not valid for its IP address", servers.join(", "))
     })
 }

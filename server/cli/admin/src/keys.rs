@@ -19,9 +19,9 @@ use crate::kubeconfig::KubeconfigArgs;
 /// `trireme keys`
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The step of a rotation; they come in this order.
+    /// Rotation step. Run them in the listed order.
     step: Step,
-    /// Copies of secrets.key, the authority's among them. Copy the result to masters on other machines.
+    /// Copies of secrets.key, including the one in --authority. Copy the result to masters on other machines.
     #[arg(required = true)]
     files: Vec<PathBuf>,
     #[command(flatten)]
@@ -36,7 +36,7 @@ enum Step {
     Add,
     /// Encrypt and sign with the added key.
     Promote,
-    /// Write all Secrets again under that key.
+    /// Encrypt all Secrets with the promoted key.
     Reencrypt,
     /// Refuse tokens that older keys have signed.
     Retire,
@@ -63,7 +63,9 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         args.files.iter().try_for_each(|file| keyring.write(file))?;
         say!("written; restart the masters with this secrets.key, one after the other");
         if matches!(args.step, Step::Add) {
-            say!("Save the recovery key again (`trireme snapshot recovery-key`): the old copy opens no later backup.");
+            say!(
+                "Save the recovery key again (`trireme snapshot recovery-key`): the old copy cannot decrypt new backups."
+            );
         }
         Ok(())
     })

@@ -1,33 +1,36 @@
 //! Kubeconfigs: finds a cluster and the user's credentials as kubectl does.
 
+use std::ffi::OsString;
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use api_json::{Value, json};
+use api_kubeconfig::{Cluster, ExecCredential, Kubeconfig, User, endpoint, server_flag};
 use api_schema::parse::yaml;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use trireme_pki::kubeconfig::INSTALLED;
 
 /// The kubeconfig that `./x up` writes: the default, before kubectl's own.
 const LOCAL: &str = ".trireme/kubeconfig";
 /// The binary's name as a plugin of kubectl. It then works on kubectl's cluster, and has no defaults of its own.
 const PLUGIN: &str = "kubectl-trireme";
+/// The heading of the flags that select a cluster.
+pub(crate) const HEADING: &str = "Cluster connection";
 
 /// How a command finds a cluster.
 #[derive(Clone, Debug, clap::Args)]
 pub struct KubeconfigArgs {
-    /// A kubeconfig, or several separated by `:`. [default: .trireme/kubeconfig when there is one, else that of
-    /// `trireme install`, else ~/.kube/config]
-    #[arg(long, global = true, env = "KUBECONFIG")]
-    kubeconfig: Option<std::ffi::OsString>,
-    /// A context of the kubeconfig. [default: its current one]
-    #[arg(long, global = true)]
-    context: Option<String>,
-    /// Ask this API server instead of the kubeconfig's, host:port; once for each to be tried in turn.
-    #[arg(long = "api", global = true, value_name = "ADDRESS")]
-    api: Vec<String>,
+    /// Kubeconfig file, or several separated by `:`. [default: $KUBECONFIG, else the first of .trireme/kubeconfig,
+    /// /etc/trireme/kubeconfig and ~/.kube/config]
+    #[arg(long, global = true, value_name = "FILE", help_heading = HEADING)]
+    pub(crate) kubeconfig: Option<OsString>,
+    /// Kubeconfig context. [default: the current context]
+    #[arg(long, global = true, value_name = "NAME", help_heading = HEADING)]
+    pub(crate) context: Option<String>,
+    /// API server to use instead of the kubeconfig's, as host:port or a URL. Repeatable.
+    #[arg(long = "server", visible_aliases = ["api", "master"], global = true, help_heading = HEADING)]
+    #[arg(value_name = "ADDRESS", value_parser = server_flag)]
+    pub(crate) servers: Vec<String>,
 }
 
 impl KubeconfigArgs {
@@ -44,11 +47,14 @@ impl KubeconfigArgs {
     /// # Errors
     /// When it has no credentials.
     pub fn options_of(&self, current: &KubeContext) -> Result<api_kube::Options> {
-        let mut options = current.options().context("the kubeconfig leads to no cluster")?;
-        if !self.api.is_empty() {
-            options.endpoints.clone_from(&self.api);
-        }
-        Ok(options)
+        current.options(self.endpoints(current)?).context("cannot use the kubeconfig")
+    }
+
+    /// The addresses of `--server`, or else that of the context.
+    pub(crate) fn endpoints(&self, current: &KubeContext) -> Result<Vec<String>> {
+        // Checked even with --server, so that a kubeconfig of a past state never changes the present.
+        let own = endpoint(&current.cluster.server).context("cannot use the kubeconfig")?;
+        Ok(if self.servers.is_empty() { vec![own] } else { self.servers.clone() })
     }
 
     /// The chosen context.
@@ -57,137 +63,94 @@ impl KubeconfigArgs {
     /// When there is no kubeconfig, or it lacks the context.
     pub fn current(&self) -> Result<KubeContext> {
         let is_plugin = std::env::args_os().next().is_some_and(|name| Path::new(&name).ends_with(PLUGIN));
-        let mut paths: Vec<PathBuf> = match self.kubeconfig.as_ref().filter(|list| !list.is_empty()) {
-            Some(list) => std::env::split_paths(list).collect(),
-            None if !is_plugin && Path::new(LOCAL).exists() => vec![LOCAL.into()],
-            None if !is_plugin && std::fs::File::open(INSTALLED).is_ok() => vec![INSTALLED.into()],
-            None => {
-                let home = std::env::var_os("HOME").context("no --kubeconfig, and no home folder to look in")?;
-                vec![Path::new(&home).join(".kube/config")]
-            }
+        let list: PathBuf = match self.named().filter(|list| !list.is_empty()) {
+            Some(list) => list.into(),
+            None if !is_plugin && Path::new(LOCAL).exists() => LOCAL.into(),
+            None if !is_plugin && std::fs::File::open(INSTALLED).is_ok() => INSTALLED.into(),
+            None => in_home().context("no kubeconfig found: use --kubeconfig or set KUBECONFIG")?,
         };
-        if paths.iter().any(|path| path.exists()) {
-            paths.retain(|path| path.exists());
-        }
-        let mut files = Vec::new();
-        for path in &paths {
-            let reading = || format!("reading {} (--kubeconfig names another)", path.display());
-            let config = yaml(&std::fs::read(path).with_context(reading)?).map_err(anyhow::Error::msg);
-            files.push((config.with_context(reading)?.value, path.parent().unwrap_or(Path::new("."))));
-        }
-        KubeContext::find(&files, self.context.as_deref())
-            .with_context(|| format!("{} leads to no cluster", paths[0].display()))
+        KubeContext::read(&list, self.context.as_deref())
+    }
+
+    /// The value of `--kubeconfig`, or else of `KUBECONFIG`.
+    pub(crate) fn named(&self) -> Option<OsString> {
+        self.kubeconfig.clone().or_else(|| std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty()))
     }
 }
 
-/// A context of a kubeconfig, with the files that it names embedded.
+/// kubectl's default kubeconfig, if it exists.
+pub(crate) fn in_home() -> Option<PathBuf> {
+    Some(Path::new(&std::env::var_os("HOME")?).join(".kube/config")).filter(|path| path.exists())
+}
+
+/// A context of a kubeconfig, with its cluster and user.
 #[derive(Clone, Debug)]
 pub struct KubeContext {
-    cluster: Value,
-    user: Value,
+    pub(crate) cluster: Cluster,
+    pub(crate) user: User,
     /// Its namespace, or `default`.
     pub namespace: String,
 }
 
 impl KubeContext {
-    /// `files` are kubeconfigs, each with its folder. The first that has an entry decides.
-    fn find(files: &[(Value, &Path)], name: Option<&str>) -> Result<Self> {
-        let current =
-            files.iter().find_map(|(config, _)| config["current-context"].as_str().filter(|it| !it.is_empty()));
-        let named = |field: &str, name: &Value| {
-            let found = files.iter().find_map(|(config, folder)| {
-                let entry = config[format!("{field}s")].as_array()?.iter().find(|entry| &entry["name"] == name)?;
-                Some((entry[field].clone(), *folder))
-            });
-            let (entry, folder) = found.with_context(|| format!("it has no {field} {name}"))?;
-            embed_files(entry, folder)
-        };
-        let context = named("context", &name.or(current).unwrap_or_default().into())?;
-        let namespace = context["namespace"].as_str().filter(|it| !it.is_empty()).unwrap_or("default").to_owned();
-        Ok(Self { cluster: named("cluster", &context["cluster"])?, user: named("user", &context["user"])?, namespace })
+    /// The named context of these files, or the current one.
+    pub(crate) fn read(list: &Path, name: Option<&str>) -> Result<Self> {
+        let config = Kubeconfig::read(list, |text| yaml(text).map(|parsed| parsed.value))
+            .context("cannot load the kubeconfig (select another with --kubeconfig or KUBECONFIG)")?;
+        Self::find(&config, name).with_context(|| format!("cannot use the kubeconfig {}", list.display()))
     }
 
-    /// A kubeconfig of this context alone, with another server.
-    pub fn leading_to(&self, server: &str) -> Value {
-        let mut cluster = self.cluster.clone();
+    pub(crate) fn find(config: &Kubeconfig, name: Option<&str>) -> Result<Self> {
+        let context = config.context(name)?;
+        Ok(Self {
+            cluster: config.cluster(&context.cluster)?,
+            user: config.user(&context.user)?,
+            namespace: context.namespace.unwrap_or_else(|| "default".to_owned()),
+        })
+    }
+
+    /// A self-contained kubeconfig of this context, with another server.
+    ///
+    /// # Errors
+    /// When a file that the context names cannot be read.
+    pub fn with_server(&self, server: &str) -> Result<Value> {
+        let user = self.user.flatten()?;
+        let mut cluster = self.cluster.flatten()?;
         cluster["server"] = server.into();
-        json!({
+        Ok(json!({
             "apiVersion": "v1",
             "kind": "Config",
             "clusters": [{"name": "trireme", "cluster": cluster}],
-            "users": [{"name": "trireme", "user": self.user}],
+            "users": [{"name": "trireme", "user": user}],
             "contexts": [{"name": "trireme", "context": {"cluster": "trireme", "user": "trireme", "namespace": self.namespace}}],
             "current-context": "trireme",
-        })
+        }))
     }
 
-    fn options(&self) -> Result<api_kube::Options> {
-        let pem = |from: &Value, field: &str| -> Result<String> {
-            let data = from[format!("{field}-data")].as_str().with_context(|| format!("it has no {field}"))?;
-            Ok(String::from_utf8(STANDARD.decode(data)?)?)
-        };
-        let server = self.cluster["server"].as_str().context("its cluster has no server")?;
-        let endpoint = server.strip_prefix("https://").context("its server is not https")?.trim_end_matches('/');
-        ensure!(!endpoint.contains('/'), "its server has a path, as one that shows the past has: {server}");
-        // To ignore it would act with more rights than the user has asked for.
-        ensure!(self.user["as"].is_null(), "its user impersonates another, which this command cannot do");
-        let has_port = endpoint.rsplit(']').next().is_some_and(|rest| rest.contains(':'));
-        let endpoints = vec![if has_port { endpoint.to_owned() } else { format!("{endpoint}:443") }];
-        let ca_pem = pem(&self.cluster, "certificate-authority")?;
+    fn options(&self, endpoints: Vec<String>) -> Result<api_kube::Options> {
         let user = &self.user;
-        let credential = if user["exec"].is_object() { run_plugin(&user["exec"])? } else { Value::Null };
-        if let (Some(cert), Some(key)) =
-            (credential["clientCertificateData"].as_str(), credential["clientKeyData"].as_str())
-        {
-            return Ok(api_kube::Options::new(endpoints, ca_pem, cert.to_owned(), key.to_owned()));
+        // Ignoring it would act with more rights than the user has asked for.
+        ensure!(user.impersonate.is_none(), "its user impersonates another, which this command does not support");
+        let ca_pem = self.cluster.certificate_authority.pem()?;
+        let credential = self.run_plugin()?;
+        if let (Some(cert), Some(key)) = (credential.client_certificate, credential.client_key) {
+            return Ok(api_kube::Options::new(endpoints, ca_pem, cert, key));
         }
-        let token = user["token"].as_str().or(credential["token"].as_str());
-        Ok(match token.filter(|_| user["client-certificate-data"].is_null()) {
-            Some(token) => api_kube::Options::with_token(endpoints, ca_pem, token.to_owned()),
-            None => {
-                api_kube::Options::new(endpoints, ca_pem, pem(user, "client-certificate")?, pem(user, "client-key")?)
-            }
+        Ok(match user.read_token()?.or(credential.token) {
+            Some(token) if !user.client_certificate.is_set() => api_kube::Options::with_token(endpoints, ca_pem, token),
+            _ => api_kube::Options::new(endpoints, ca_pem, user.client_certificate.pem()?, user.client_key.pem()?),
         })
     }
-}
 
-/// An entry with the contents of its files in place of their names, which are relative to `folder`.
-fn embed_files(mut entry: Value, folder: &Path) -> Result<Value> {
-    let Some(fields) = entry.as_object_mut() else { return Ok(json!({})) };
-    for field in ["certificate-authority", "client-certificate", "client-key", "tokenFile"] {
-        let Some(path) = fields.remove(field).and_then(|name| Some(folder.join(name.as_str()?))) else { continue };
-        let read = || trireme_pki::read_file(&path);
-        if field == "tokenFile" {
-            fields.insert("token", read()?.trim().into());
-        } else if !fields.contains_key(&format!("{field}-data")) {
-            fields.insert(format!("{field}-data"), STANDARD.encode(read()?).into());
-        }
+    /// The output of the user's credential plugin; empty without one.
+    fn run_plugin(&self) -> Result<ExecCredential> {
+        let Some(exec) = &self.user.exec else { return Ok(ExecCredential::default()) };
+        let program = exec.program.display();
+        let output = exec.command(&self.cluster.exec_info()?, std::io::stdin().is_terminal()).output();
+        let output = output.with_context(|| format!("running the credential plugin {program}"))?;
+        ensure!(output.status.success(), "the credential plugin {program} failed: {}", output.status);
+        Ok(ExecCredential::parse(&output.stdout)?)
     }
-    if let Some(command) = entry["exec"]["command"].as_str().filter(|command| command.contains('/')) {
-        entry["exec"]["command"] = std::path::absolute(folder.join(command))?.display().to_string().into();
-    }
-    Ok(entry)
-}
-
-/// Runs a credential plugin, and returns the `status` of its ExecCredential.
-fn run_plugin(exec: &Value) -> Result<Value> {
-    let items = |field: &str| exec[field].as_array().into_iter().flatten();
-    let program = exec["command"].as_str().context("its credential plugin has no command")?;
-    let interactive = std::io::IsTerminal::is_terminal(&std::io::stdin()) && exec["interactiveMode"] != "Never";
-    let info =
-        json!({"apiVersion": exec["apiVersion"], "kind": "ExecCredential", "spec": {"interactive": interactive}});
-    let output = Command::new(program)
-        .args(items("args").filter_map(Value::as_str))
-        .envs(items("env").filter_map(|it| Some((it["name"].as_str()?, it["value"].as_str()?))))
-        .env("KUBERNETES_EXEC_INFO", info.to_string())
-        .stdin(if interactive { Stdio::inherit() } else { Stdio::null() })
-        .stderr(Stdio::inherit())
-        .output()
-        .with_context(|| format!("running the credential plugin {program}"))?;
-    ensure!(output.status.success(), "the credential plugin {program} has failed: {}", output.status);
-    let credential: Value =
-        api_json::from_slice(&output.stdout).with_context(|| format!("reading the output of {program}"))?;
-    Ok(credential["status"].clone())
 }
 
 #[cfg(test)]
@@ -197,26 +160,27 @@ mod tests {
 
     use super::*;
 
-    fn find(texts: &[&str], folder: &Path, name: Option<&str>) -> Result<KubeContext> {
-        let files: Vec<_> = texts.iter().map(|text| (yaml(text.as_bytes()).unwrap().value, folder)).collect();
-        KubeContext::find(&files, name)
+    const NO_FLAGS: KubeconfigArgs = KubeconfigArgs { kubeconfig: None, context: None, servers: Vec::new() };
+
+    fn parse(text: &str) -> Result<KubeContext> {
+        KubeContext::find(&Kubeconfig::new(Path::new("config"), yaml(text.as_bytes()).unwrap().value), None)
     }
 
     #[test]
     fn what_was_written_is_read_again() {
         let pair = CertifiedKey { cert_pem: "a certificate".to_owned(), key_pem: "a key".to_owned() };
         let text = administrator("https://127.0.0.1:6440", "an authority", &pair);
-        let text = find(&[&text], Path::new("."), None).unwrap().leading_to("https://[::1]").to_string();
-        let options = find(&[&text], Path::new("."), None).unwrap().options().unwrap();
+        let text = parse(&text).unwrap().with_server("https://[::1]").unwrap().to_string();
+        let options = NO_FLAGS.options_of(&parse(&text).unwrap()).unwrap();
         assert_eq!(options.endpoints, ["[::1]:443"]);
         assert_eq!([options.ca_pem, options.cert_pem, options.key_pem], ["an authority", "a certificate", "a key"]);
     }
 
     #[test]
     fn files_are_merged_and_tokens_come_from_three_sources() {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join("ca"), "an authority").unwrap();
-        std::fs::write(folder.path().join("token"), "from a file\n").unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("ca"), "an authority").unwrap();
+        std::fs::write(directory.path().join("token"), "from a file\n").unwrap();
         let first = "
 current-context: a
 contexts:
@@ -231,11 +195,17 @@ users:
 - {name: a, user: {token: hidden}}
 - {name: b, user: {tokenFile: token}}
 - {name: c, user: {exec: {command: echo, args: ['{"status": {"token": "from a plugin"}}']}}}"#;
+        std::fs::write(directory.path().join("first"), first).unwrap();
+        std::fs::write(directory.path().join("second"), second).unwrap();
+        let list =
+            std::env::join_paths(["first", "missing", "second"].map(|name| directory.path().join(name))).unwrap();
         for (name, namespace, token) in
             [(None, "shop", "plain"), (Some("b"), "default", "from a file"), (Some("c"), "default", "from a plugin")]
         {
-            let context = find(&[first, second], folder.path(), name).unwrap();
-            let options = context.options().unwrap();
+            let context = KubeContext::read(Path::new(&list), name).unwrap();
+            let options = NO_FLAGS.options_of(&context).unwrap();
+            let copy = parse(&context.with_server("https://h:1").unwrap().to_string()).unwrap();
+            assert_eq!(NO_FLAGS.options_of(&copy).unwrap().token, options.token);
             assert_eq!((&*context.namespace, options.token.as_deref()), (namespace, Some(token)));
             assert_eq!((&*options.endpoints[0], &*options.ca_pem), ("h:1", "an authority"));
         }
@@ -244,13 +214,13 @@ users:
     #[test]
     fn a_kubeconfig_that_leads_nowhere_says_why() {
         let check = |text: &str, expected: &str| {
-            let error = format!("{:#}", find(&[text], Path::new("."), None).and_then(|it| it.options()).unwrap_err());
+            let error = format!("{:#}", parse(text).and_then(|it| NO_FLAGS.options_of(&it)).unwrap_err());
             assert!(error.contains(expected), "{text}: {error}");
         };
         check("current-context: x", "it has no context \"x\"");
         let rest = "contexts: [{name: x, context: {cluster: c, user: u}}]\nusers: [{name: u, user: {token: t, as: v}}]";
         for (server, expected) in [
-            ("http://h", "its server is not https"),
+            ("http://h", "must begin with https://"),
             ("https://h/trireme/at/5", "has a path"),
             ("https://h", "impersonates"),
         ] {

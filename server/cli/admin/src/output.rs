@@ -24,7 +24,7 @@ impl FromStr for Output {
             "table" | "wide" | "text" => Ok(Self::Table),
             "json" => Ok(Self::Json),
             "yaml" => Ok(Self::Yaml),
-            _ => Err("one of table, json, yaml".to_owned()),
+            _ => Err("must be table, json or yaml".to_owned()),
         }
     }
 }

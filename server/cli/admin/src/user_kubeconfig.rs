@@ -25,6 +25,8 @@ const POLL: Duration = Duration::from_millis(50);
 
 /// `trireme kubeconfig`
 #[derive(Debug, clap::Args)]
+// This command's own --server is the URL in its output.
+#[command(mut_arg("servers", |arg| arg.long("api").visible_alias(None)))]
 pub struct Args {
     #[command(flatten)]
     access: KubeconfigArgs,
@@ -37,10 +39,10 @@ pub struct Args {
     /// The user's group.
     #[arg(long, requires = "user")]
     group: Option<String>,
-    /// How long the certificate is valid: 12h, or days. At least 10m, and at most a year.
+    /// Certificate lifetime, from 10m to a year: 12h, or days.
     #[arg(long, default_value = "365", value_name = "TIME", value_parser = api_duration::flag::duration_or_days)]
     valid_days: Duration,
-    /// Where the kubeconfig leads. [default: where the administrator's does]
+    /// Server URL to write into the kubeconfig. [default: the one in use]
     #[arg(long, value_name = "URL")]
     server: Option<String>,
 }
@@ -60,7 +62,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             server = format!("{}{}", server.trim_end_matches('/'), moment.root());
         }
         let Some(user) = args.user else {
-            say!("{:#}", current.leading_to(&server));
+            let config = current.with_server(&server)?;
+            say!("{config:#}");
             return Ok(());
         };
         let key = KeyPair::generate()?;
@@ -80,7 +83,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             },
         });
         let signed = tokio::time::timeout(SIGNING_LIMIT, approve(&client, request)).await;
-        let cert_pem = signed.context("the leader has not signed: it needs ca.key in its --tls-dir")??;
+        let cert_pem =
+            signed.context("the leader did not sign the certificate: it needs ca.key in its --tls-dir")??;
         let pair = CertifiedKey { cert_pem, key_pem: key.serialize_pem() };
         say!("{}", kubeconfig::of_user(&user, &server, &access.ca_pem, &pair).trim_end());
         Ok(())

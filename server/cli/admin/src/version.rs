@@ -9,7 +9,7 @@ use crate::output::Output;
 /// `trireme version`
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// How to print: table, json, yaml.
+    /// Output format: table, json or yaml.
     #[arg(short, long, default_value = "table")]
     output: Output,
 }

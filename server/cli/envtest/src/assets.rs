@@ -13,7 +13,7 @@ use crate::{api_server, etcd};
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = format!("{}\n\n{}", api_server::HELP, etcd::HELP))]
 pub struct Args {
-    /// Gets the links kube-apiserver and etcd to this binary, and one to the kubectl on the PATH. Its absolute path is printed.
+    /// Output directory for the links kube-apiserver, etcd and kubectl. Its absolute path is printed.
     dir: PathBuf,
 }
 
@@ -22,7 +22,7 @@ pub struct Args {
 /// # Errors
 /// When the directory cannot be written, or has a program of one of these names that is no link.
 pub fn make_assets(args: &Args) -> Result<()> {
-    fs::create_dir_all(&args.dir).with_context(|| format!("making {}", args.dir.display()))?;
+    fs::create_dir_all(&args.dir).with_context(|| format!("creating {}", args.dir.display()))?;
     let (dir, binary) = (fs::canonicalize(&args.dir)?, std::env::current_exe().context("finding this binary")?);
     let links = [api_server::NAME, etcd::NAME].map(|name| dir.join(name));
     for link in &links {
@@ -53,7 +53,7 @@ pub(crate) fn has_api_server_beside(program: &Path) -> bool {
 fn replace_link(link: &Path, target: &Path) -> Result<()> {
     let partial = link.with_extension(std::process::id().to_string());
     let made = symlink(target, &partial).and_then(|()| fs::rename(&partial, link));
-    made.with_context(|| format!("making the link {}", link.display()))
+    made.with_context(|| format!("creating the link {}", link.display()))
 }
 
 fn on_path(program: &str) -> Option<PathBuf> {

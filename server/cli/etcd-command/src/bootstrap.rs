@@ -108,7 +108,7 @@ async fn without_data(config: &Config, port: &PeerPort) -> Result<Round> {
         let why = match report {
             Err(error) => format!("{error:#}"),
             Ok(Report { etcd: Some(_), .. }) => "it has etcd's data, and this member has none".to_owned(),
-            Ok(_) if !cluster.is_new => "its cluster has not begun".to_owned(),
+            Ok(_) if !cluster.is_new => "its cluster has not started".to_owned(),
             Ok(Report { cluster: Some(id), .. }) if id != cluster.new_id() => {
                 "it has another --initial-cluster or token".to_owned()
             }

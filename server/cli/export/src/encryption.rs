@@ -20,12 +20,12 @@ impl Encryption {
     /// Draws a key, and adds it to an EncryptionConfiguration.
     pub fn add_to(file: &[u8]) -> Result<Self> {
         let mut config = api_schema::parse::yaml(file).map_err(anyhow::Error::msg)?.value;
-        ensure!(config["kind"] == "EncryptionConfiguration", "this is no EncryptionConfiguration");
+        ensure!(config["kind"] == "EncryptionConfiguration", "not an EncryptionConfiguration");
         let (secret, key_name) = (rand::random::<[u8; 32]>(), format!("trireme-export-{:08x}", rand::random::<u32>()));
         let own = json!({"aesgcm": {"keys": [{"name": key_name.as_str(), "secret": STANDARD.encode(secret)}]}});
         let mut has_secrets = false;
         for entry in config["resources"].as_array_mut().context("it has no resources")? {
-            ensure!(entry.as_object().is_some(), "an entry is no mapping");
+            ensure!(entry.as_object().is_some(), "an entry is not a mapping");
             let names = entry["resources"].as_array().map(Vec::as_slice).unwrap_or_default();
             let is_for_secrets = names.iter().any(|name| matches!(name.as_str(), Some("secrets" | "*." | "*.*")));
             let providers = entry["providers"].as_array_mut().context("an entry has no providers")?;
@@ -37,7 +37,8 @@ impl Encryption {
             has_secrets |= is_for_secrets;
         }
         ensure!(has_secrets, "it does not encrypt secrets");
-        let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &secret).ok().context("a key of the wrong length")?);
+        let key =
+            LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &secret).ok().context("the key has the wrong length")?);
         Ok(Self { config: format!("{config:#}\n"), key_name, key })
     }
 
@@ -46,7 +47,7 @@ impl Encryption {
         let nonce = rand::random::<[u8; 12]>();
         let sealed =
             self.key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(etcd_key), &mut value);
-        sealed.ok().context("a value of absurd size")?;
+        sealed.ok().context("the value is too large to encrypt")?;
         Ok([format!("k8s:enc:aesgcm:v1:{}:", self.key_name).as_bytes(), &nonce, &value].concat())
     }
 }

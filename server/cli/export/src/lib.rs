@@ -29,24 +29,25 @@ const CALL_LIMIT: Duration = Duration::from_secs(30);
 /// `trireme export`
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The directory to write. It must not exist.
+    /// Output directory. It must not exist.
     directory: PathBuf,
-    /// The program that is to read the export.
+    /// Program that will read the export.
     #[arg(long = "for", value_enum, value_name = "PROGRAM")]
     _reader: Program,
     /// A master's --tls-dir, with secrets.key and the CA.
     #[arg(long, value_name = "DIRECTORY", default_value = "/etc/trireme/tls")]
     tls_dir: PathBuf,
-    /// API address of a master. It is asked with admin.crt and admin.key of --tls-dir.
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6443")]
+    /// API address of a master. The credentials are admin.crt and admin.key in --tls-dir.
+    #[arg(long = "server", visible_alias = "master", value_name = "ADDRESS")]
+    #[arg(default_value = "127.0.0.1:6443", value_parser = api_kubeconfig::server_flag)]
     master: String,
-    /// Export this file of `trireme snapshot save`, and ask no master.
+    /// Export this backup instead of a running cluster.
     #[arg(long, value_name = "FILE", conflicts_with = "master")]
     backup: Option<PathBuf>,
-    /// First stop and disable the master of `trireme install`, which must be the last one, so that the export has every write.
+    /// First stop and disable the installed master, which must be the last one, so that no write is missed.
     #[arg(long, conflicts_with_all = ["backup", "master", "tls_dir"])]
     stop: bool,
-    /// kube-apiserver's EncryptionConfiguration. Secrets are then encrypted, and encryption.yaml is this file with their key added.
+    /// kube-apiserver's EncryptionConfiguration. Encrypts Secrets, and writes a copy with their key to encryption.yaml.
     #[arg(long, value_name = "FILE")]
     encryption_provider_config: Option<PathBuf>,
 }
@@ -60,7 +61,7 @@ enum Program {
 pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
         let directory = std::path::absolute(&args.directory)?;
-        ensure!(!directory.exists(), "{} exists: name a directory that is not there yet", directory.display());
+        ensure!(!directory.exists(), "{} exists: choose a new directory", directory.display());
         let keyring = Arc::new(Keyring::open(&args.tls_dir.join("secrets.key"))?);
         let encryption = args.encryption_provider_config.as_deref().map(|path| {
             let read = || Encryption::add_to(&fs::read(path)?);

@@ -43,7 +43,7 @@ pub fn convert(contents: &Contents, keyring: Arc<dyn Keyring>, encryption: Optio
     for (at, record) in &contents.versions {
         let own_key = String::from_utf8_lossy(&record.key);
         let ["", "registry", group, plural, name] = own_key.splitn(5, '/').collect::<Vec<_>>()[..] else {
-            warn("keys that are no objects of Kubernetes, and are left out");
+            warn("keys that are not Kubernetes objects, and are left out");
             continue;
         };
         let kind = by_plural(if group == "core" { "" } else { group }, plural);
@@ -51,7 +51,7 @@ pub fn convert(contents: &Contents, keyring: Arc<dyn Keyring>, encryption: Optio
             continue;
         }
         let entry = Entry::from_record(*at, record, &*keyring);
-        let entry = entry.with_context(|| format!("secrets.key does not open {own_key}"))?;
+        let entry = entry.with_context(|| format!("secrets.key cannot decrypt {own_key}"))?;
         let (mut key, mut value) = (own_key.to_string(), entry.proposed());
         if let Some(kind) = kind.filter(|kind| !STORED_AS_CUSTOM.contains(&kind.group)) {
             let object: Value = api_json::from_slice(&value).with_context(|| own_key.to_string())?;
@@ -72,7 +72,7 @@ pub fn convert(contents: &Contents, keyring: Arc<dyn Keyring>, encryption: Optio
         state.load_record(*at, &converted).map_err(|refusal| anyhow!("{own_key}: {refusal:?}"))?;
     }
     let scalars = Scalars { hash: state.snapshot().hash(), ..contents.scalars };
-    ensure!(state.finish_load(scalars), "the converted objects do not have their own hash");
+    ensure!(state.finish_load(scalars), "the hash of the converted objects does not match");
     Ok(Converted { snapshot: state.snapshot(), warnings })
 }
 

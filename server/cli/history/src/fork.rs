@@ -20,7 +20,7 @@ pub struct Args {
     /// The moment to copy: 10m (ago), 14:05, 2026-03-01T14:05:00Z, or a revision.
     #[arg(long, value_name = "MOMENT", required_unless_present = "dir")]
     at: Option<Moment>,
-    /// Keep the copy in this new directory. Without --at, start the copy that is there. [default: a temporary one]
+    /// Keep the copy in this new directory. Without --at, resume an existing copy. [default: temporary]
     #[arg(long)]
     dir: Option<PathBuf>,
     /// Copy Secrets too.
@@ -37,7 +37,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         // A signal must not leave a temporary copy behind.
         let mut stop = shutdown::on_signal()?;
         let temporary =
-            tempfile::Builder::new().prefix("trireme-fork-").tempdir().context("making a directory for the copy")?;
+            tempfile::Builder::new().prefix("trireme-fork-").tempdir().context("creating a directory for the copy")?;
         let dir = std::path::absolute(args.dir.as_deref().unwrap_or(temporary.path()))?;
         let copy = tokio::select! {
             copy = Box::pin(start(&args, &dir)) => copy.map_err(|error| escaped(&error))?,
@@ -56,7 +56,7 @@ async fn start(args: &Args, dir: &Path) -> Result<Rehearsal> {
     let server = format!("https://{}{}", args.access.options_of(&current)?.endpoints[0], moment.root());
     // Only its owner may read this file.
     let mut past = tempfile::NamedTempFile::new()?;
-    write!(past, "{}", current.leading_to(&server))?;
+    write!(past, "{}", current.with_server(&server)?)?;
     let source = Source::Kubeconfig { file: past.path().to_owned(), context: None, revision: None };
     let options = Options { secrets: args.with_secrets, ..Options::new(source) };
     let (report, copy) = trireme_import::rehearse(&options, dir, port).await?;

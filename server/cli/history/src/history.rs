@@ -38,13 +38,13 @@ pub struct Args {
     /// The namespace. [default: that of the kubeconfig's context]
     #[arg(long, short, global = true)]
     namespace: Option<String>,
-    /// All namespaces, and the objects that are in none.
+    /// Include all namespaces and cluster-scoped objects.
     #[arg(long, short = 'A')]
     all_namespaces: bool,
-    /// From when on: 10m, 14:05, 2026-03-01T14:05:00Z, or a revision. [default: 1h; for one object, all]
+    /// Start of the period: 10m, 14:05, 2026-03-01T14:05:00Z, or a revision. [default: 1h; for one object, all]
     #[arg(long, value_name = "MOMENT")]
     since: Option<Moment>,
-    /// Until when.
+    /// End of the period.
     #[arg(long, value_name = "MOMENT")]
     until: Option<Moment>,
     /// Only this user's changes.
@@ -56,28 +56,28 @@ pub struct Args {
     /// Leave out Events and the changes of the cluster's own controllers.
     #[arg(long, conflicts_with = "at")]
     no_controllers: bool,
-    /// Also changes of status.
+    /// Include status changes.
     #[arg(long)]
     status: bool,
     /// One line for each change, without its diff.
     #[arg(long)]
     brief: bool,
-    /// Show the object or the list as it was then, in place of changes.
+    /// Show the object or list at this moment, instead of changes.
     #[arg(long, value_name = "MOMENT", requires = "what", conflicts_with_all = ["since", "until", "user", "status", "brief"])]
     at: Option<Moment>,
-    /// text, json or yaml. The last two have whole objects, with the values of Secrets.
+    /// Output format: text, json or yaml. The last two print whole objects, including Secret values.
     #[arg(long, short, default_value = "text")]
     output: Output,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Permanently remove the past of objects, of their dependents and of their contents. Live objects stay.
+    /// Permanently delete the history of objects, their dependents and their contents. Live objects stay.
     Purge {
         /// The objects.
         #[arg(value_name = "TYPE/NAME", required = true)]
         what: Vec<String>,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long, short)]
         yes: bool,
     },

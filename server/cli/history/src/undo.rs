@@ -28,57 +28,50 @@ const LAST_CLOCK_NUMBER: u64 = 2359;
 /// Such a number counts as a revision if it reaches back no further than this.
 const RECENT_US: i64 = 3_600_000_000;
 
-const EXAMPLES: &str = "Examples:
-  trireme undo -n shop deployment/web       its deletion, or its last change
-  trireme undo namespace/shop --to 14:05    everything in it, as it was then
-  trireme undo --user jane --since 10m      all that she did
-
-The exit status is 0 only if the result was checked. A repeated undo does what is left.";
-
 /// `trireme undo`
 #[derive(Debug, clap::Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = "The exit status is 0 only if the result was verified. Repeat an undo to finish it.")]
 #[command(group = clap::ArgGroup::new("choice").args(["what", "revision", "user", "to"]).multiple(true).required(true))]
 pub struct Args {
     #[command(flatten)]
     access: KubeconfigArgs,
-    /// The objects whose deletion, or else whose last change by a user, is undone.
+    /// Objects whose deletion, or last change by a user, to undo.
     #[arg(value_name = "TYPE/NAME")]
     what: Vec<String>,
     /// The namespace. [default: for an object, that of the kubeconfig's context; else all]
     #[arg(long, short, value_parser = NonEmptyStringValueParser::new())]
     namespace: Option<String>,
-    /// Set the objects, or everything in the namespace, back to this moment: 10m, 14:05, 2026-03-01T14:05:00Z, or a revision.
+    /// Revert the objects, or the whole namespace, to this moment: 10m, 14:05, 2026-03-01T14:05:00Z, or a revision.
     #[arg(long, value_name = "MOMENT", conflicts_with_all = ["revision", "user", "since", "until"])]
     to: Option<Moment>,
-    /// Undo the change with this revision, as `trireme history` shows it. Can be repeated.
+    /// Undo this revision from `trireme history`. Repeatable.
     #[arg(long, conflicts_with_all = ["user", "since", "until"])]
     revision: Vec<u64>,
-    /// Undo all that this user did, except undos.
+    /// Undo all changes by this user, except undos.
     #[arg(long, requires = "since", value_parser = NonEmptyStringValueParser::new())]
     user: Option<String>,
-    /// With --user, from when on: 10m, 14:05, 2026-03-01T14:05:00Z, or a revision.
+    /// With --user, start of the period: 10m, 14:05, 2026-03-01T14:05:00Z, or a revision.
     #[arg(long, value_name = "MOMENT", requires = "user")]
     since: Option<Moment>,
-    /// With --user, until when.
+    /// With --user, end of the period.
     #[arg(long, value_name = "MOMENT", requires = "user")]
     until: Option<Moment>,
-    /// Leave these types or objects as they are.
+    /// Types or objects to leave unchanged.
     #[arg(long, value_name = "TYPE[/NAME]", value_delimiter = ',')]
     exclude: Vec<String>,
     /// Remove operators' finalizers from deleted objects, so that they can be restored. Their cleanup is skipped.
     #[arg(long)]
     remove_finalizers: bool,
-    /// Restore objects even into a namespace that has been created again since.
+    /// Restore objects even if their namespace was recreated.
     #[arg(long)]
     into_newer_namespace: bool,
     /// Show the plan, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
-    /// How long to wait without progress, such as for a deletion that is still under way.
+    /// How long to wait without progress, such as for a pending deletion.
     #[arg(long, default_value = "2m", value_name = "TIME", value_parser = api_duration::flag::duration)]
     timeout: Duration,
 }

@@ -16,27 +16,27 @@ use crate::{backup_file, source};
 /// `trireme import`
 #[derive(Debug, clap::Args)]
 #[group(skip)]
-#[command(group = clap::ArgGroup::new("source").required(true), group = clap::ArgGroup::new("use").required(true))]
+#[command(group = clap::ArgGroup::new("source"), group = clap::ArgGroup::new("use").required(true))]
 pub struct Args {
     /// Read a snapshot of kube-apiserver's etcd, from `etcdctl snapshot save`.
     #[arg(long, value_name = "FILE", group = "source")]
     etcd_snapshot: Option<PathBuf>,
-    /// kube-apiserver's EncryptionConfiguration, whose keys open the snapshot's Secrets.
-    #[arg(long, value_name = "FILE", conflicts_with = "kubeconfig")]
+    /// kube-apiserver's EncryptionConfiguration, to decrypt the snapshot's Secrets.
+    #[arg(long, value_name = "FILE", conflicts_with = "kubeconfig", requires = "etcd_snapshot")]
     encryption_provider_config: Option<PathBuf>,
-    /// Read a running cluster through its API. Nothing is written to it.
+    /// Read a running cluster through its API, without changing it. [default: $KUBECONFIG]
     #[arg(long, value_name = "FILE", group = "source")]
     kubeconfig: Option<PathBuf>,
-    /// The kubeconfig's context. [default: its current one]
+    /// Kubeconfig context. [default: the current context]
     #[arg(long, value_name = "NAME", conflicts_with = "etcd_snapshot")]
     context: Option<String>,
     /// Leave Secrets out.
     #[arg(long)]
     without_secrets: bool,
-    /// Only say what would not work here; exit code 1 when there are errors.
+    /// Only report incompatibilities. Exits with 1 on errors.
     #[arg(long, group = "use")]
     check: bool,
-    /// Run a local copy with simulated nodes, and say what the controllers change; exit code 1 when a change is unexpected.
+    /// Run a local copy with simulated nodes, and report what the controllers change. Exits with 1 on unexpected changes.
     #[arg(long, group = "use")]
     rehearse: bool,
     /// End the rehearsal when nothing has changed for this long.
@@ -45,13 +45,13 @@ pub struct Args {
     /// Keep the rehearsal's copy running until Ctrl-C, and print its kubeconfig.
     #[arg(long, conflicts_with_all = ["check", "output"])]
     keep: bool,
-    /// Write a backup for `trireme snapshot restore`. A file that exists is kept, and refused.
+    /// Write a backup for `trireme snapshot restore`. The file must not exist.
     #[arg(long, value_name = "BACKUP", group = "use")]
     output: Option<PathBuf>,
-    /// The keys that encrypt the backup's Secrets; made when the file is missing. [default: BACKUP.key]
+    /// Key file that encrypts the backup's Secrets; created if missing. [default: BACKUP.key]
     #[arg(long, value_name = "FILE", conflicts_with_all = ["check", "rehearse"])]
     secrets_key: Option<PathBuf>,
-    /// Write the backup although the check finds errors.
+    /// Write the backup even if the check finds errors.
     #[arg(long, conflicts_with_all = ["check", "rehearse"])]
     force: bool,
 }
@@ -61,7 +61,11 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
         let source = match (args.etcd_snapshot, args.kubeconfig) {
             (Some(file), _) => Source::EtcdSnapshot { file, encryption_config: args.encryption_provider_config },
-            (_, file) => Source::Kubeconfig { file: file.unwrap_or_default(), context: args.context, revision: None },
+            (None, file) => {
+                let file = file.or_else(|| std::env::var_os("KUBECONFIG").map(PathBuf::from));
+                let file = file.context("no source: use --kubeconfig or --etcd-snapshot, or set KUBECONFIG")?;
+                Source::Kubeconfig { file, context: args.context, revision: None }
+            }
         };
         let options = Options { secrets: !args.without_secrets, force: args.force, ..Options::new(source) };
         match args.output {
@@ -73,7 +77,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             None => {
                 let report = source::check(&options).await?;
                 say!("{report}");
-                ensure!(!report.has_errors(), "this cluster cannot move as it is");
+                ensure!(!report.has_errors(), "this cluster cannot be imported without changes");
                 Ok(())
             }
         }
@@ -91,13 +95,15 @@ async fn write(options: &Options, output: &Path, key: &Path) -> Result<()> {
     file.publish()?;
     say!("{report}");
     let (output, key) = (output.display(), key.display());
-    say!("wrote {output}; make a cluster of it: trireme snapshot restore {output} --secrets-key {key} --dir DIRECTORY");
+    say!(
+        "wrote {output}; to create a cluster from it: trireme snapshot restore {output} --secrets-key {key} --dir DIRECTORY"
+    );
     Ok(())
 }
 
 async fn rehearse(options: &Options, quiet: Duration, keep: bool) -> Result<()> {
     let dir =
-        tempfile::Builder::new().prefix("trireme-rehearsal-").tempdir().context("making a directory for the copy")?;
+        tempfile::Builder::new().prefix("trireme-rehearsal-").tempdir().context("creating a directory for the copy")?;
     // A signal must not leave a copy of the Secrets behind.
     let mut stop = shutdown::on_signal()?;
     let started = async {
@@ -116,7 +122,7 @@ async fn rehearse(options: &Options, quiet: Duration, keep: bool) -> Result<()> 
         shutdown::requested(&mut stop).await;
     }
     rehearsal.stop().await?;
-    ensure!(!report.has_errors(), "this cluster cannot move as it is");
+    ensure!(!report.has_errors(), "this cluster cannot be imported without changes");
     ensure!(unexpected == 0, "the controllers would change this cluster");
     Ok(())
 }

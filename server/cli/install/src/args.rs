@@ -15,43 +15,43 @@ use crate::layout::API_PORT;
 pub struct Args {
     #[command(flatten)]
     _config: trireme_process::config_file::ConfigFile,
-    /// Address of a master of the cluster to join. [default: make a new cluster]
+    /// Address of a master of the cluster to join. [default: create a cluster]
     #[arg(long, value_name = "HOST[:PORT]", value_parser = master_address)]
     pub(crate) join: Vec<String>,
-    /// A token of `trireme cluster add` makes this machine a master, one of `trireme cluster add-node` a node.
+    /// Join token: from `trireme cluster add` for a master, from `trireme cluster add-node` for a node.
     #[arg(long, env = "TRIREME_TOKEN", hide_env_values = true, requires = "join")]
     pub(crate) token: Option<JoinToken>,
-    /// The name of the master and of the node. [default: the host name]
+    /// Name of the master and node. [default: the host name]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// This machine's address, or its new one. [default: the one towards --join, or the default gateway]
+    /// Set or change this machine's address. [default: from the route to --join, or the default route]
     #[arg(long)]
     pub(crate) address: Option<IpAddr>,
     /// Run no pods on this master.
     #[arg(long)]
     pub(crate) no_node: bool,
-    /// Of a new cluster: an unused IPv4 address of this subnet, which the leader holds, and kubeconfigs lead to.
+    /// For a new cluster: unused IPv4 address in this subnet, held by the leader and used in kubeconfigs.
     #[arg(long, value_name = "ADDRESS", conflicts_with = "join")]
     pub(crate) virtual_address: Option<Ipv4Addr>,
-    /// Further names and addresses by which clients reach the masters.
+    /// Additional DNS names and addresses of the masters.
     #[arg(long = "san", value_name = "NAME", value_delimiter = ',', conflicts_with = "join")]
     pub(crate) names: Vec<String>,
-    /// Of a new cluster: the range of pods' addresses, or one for each IP family. [default: 10.42.0.0/16]
+    /// For a new cluster: pod address range, one per IP family. [default: 10.42.0.0/16]
     #[arg(long, value_name = "CIDR", value_delimiter = ',', conflicts_with = "join")]
     pub(crate) cluster_cidr: Vec<IpNet>,
-    /// Of a new cluster: the range of Services' addresses, or one for each IP family. [default: 10.96.0.0/16]
+    /// For a new cluster: Service address range, one per IP family. [default: 10.96.0.0/16]
     #[arg(long, value_name = "CIDR", value_delimiter = ',', conflicts_with = "join")]
     pub(crate) service_cluster_ip_range: Vec<IpNet>,
-    /// Of a new cluster: mirrors and logins of image registries, in k3s' format. [default: k3s' own file, where it exists]
+    /// For a new cluster: registry mirrors and credentials, in k3s' format. [default: k3s' file, if present]
     #[arg(long, value_name = "FILE", conflicts_with = "join")]
     pub(crate) registries: Option<PathBuf>,
-    /// Any other setting of the master, as for `trireme server`: backup-every=1h.
+    /// Any other setting of `trireme server`: backup-every=1h.
     #[arg(long = "server-setting", value_name = "KEY=VALUE", value_parser = setting)]
     pub(crate) server_settings: Vec<(String, String)>,
-    /// Any other setting of the node, as for `trireme agent`: max-pods=200.
+    /// Any other setting of `trireme agent`: max-pods=200.
     #[arg(long = "node-setting", value_name = "KEY=VALUE", value_parser = setting)]
     pub(crate) node_settings: Vec<(String, String)>,
-    /// On an installed machine: return this setting of the master or the node to its default.
+    /// Reset a setting of the installed master or node to its default.
     #[arg(long, value_name = "KEY", value_delimiter = ',', conflicts_with = "replacing")]
     pub(crate) unset: Vec<String>,
     /// A directory whose `bin` has containerd, runc and nft, for a machine without them. [default: the distribution's packages]
@@ -59,23 +59,23 @@ pub struct Args {
     pub(crate) runtime_dir: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) restore: crate::backups::flags::RestoreArgs,
-    /// Take the place of kubeadm's control plane, with its objects, addresses and keys. Pods keep running. Run it on every
-    /// control-plane machine.
+    /// Replace kubeadm's control plane, keeping its objects, addresses and keys. Pods keep running. Run on every control-plane
+    /// machine.
     #[arg(long, group = "replacing", conflicts_with_all = ["join", "address", "virtual_address", "cluster_cidr", "service_cluster_ip_range",
                                       "registries", "node_settings", "runtime_dir"])]
     pub(crate) take_over: bool,
-    /// Take the place of the kubelet on this drained node. Its container runtime, CNI plugin and kube-proxy stay.
+    /// Replace the kubelet on this drained node. Its container runtime, CNI plugin and kube-proxy stay.
     #[arg(long, group = "replacing",
           conflicts_with_all = ["join", "name", "address", "no_node", "virtual_address", "names", "cluster_cidr",
                                 "service_cluster_ip_range", "registries", "server_settings"])]
     pub(crate) replace_kubelet: bool,
-    /// With --take-over or --replace-kubelet: a flag of the old programs that Trireme lacks, and that you do without.
+    /// With --take-over or --replace-kubelet: ignore this unsupported flag of the old programs.
     #[arg(long = "ignore-flag", value_name = "NAME", value_delimiter = ',', requires = "replacing")]
     pub(crate) ignore_flags: Vec<String>,
-    /// With --take-over: go on although some objects would not work here.
+    /// With --take-over: continue even if some objects are incompatible.
     #[arg(long, requires = "take_over")]
     pub(crate) ignore_findings: bool,
-    /// How long the master and the node may each take until they serve.
+    /// How long to wait for the master, and for the node, to become ready.
     #[arg(long, value_name = "TIME", default_value = "3m", value_parser = api_duration::flag::period)]
     pub(crate) timeout: Duration,
     /// Check the machine and print the steps, but change nothing.
@@ -97,7 +97,7 @@ impl FromStr for JoinToken {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let token = text.parse().map(Self::Master).or_else(|_| text.parse().map(Self::Node));
-        token.map_err(|_| "that is no token: `trireme cluster add` makes one for a master, `add-node` for nodes")
+        token.map_err(|_| "invalid token: `trireme cluster add` creates one for a master, `add-node` for nodes")
     }
 }
 
@@ -109,12 +109,12 @@ fn master_address(text: &str) -> Result<String, &'static str> {
     match text.rsplit_once(':') {
         None if !text.is_empty() => Ok(format!("{text}:{API_PORT}")),
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(text.to_owned()),
-        _ => Err("a host name or an address is expected, with or without a port"),
+        _ => Err("expected a host name or an address, with an optional port"),
     }
 }
 
 fn setting(text: &str) -> Result<(String, String), &'static str> {
-    let (key, value) = text.trim_start_matches('-').split_once('=').ok_or("KEY=VALUE is expected")?;
+    let (key, value) = text.trim_start_matches('-').split_once('=').ok_or("expected KEY=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))
 }
 

@@ -88,13 +88,13 @@ pub async fn receive(steps: &Steps, client: &Client, installation: &mut Installa
         let (nonce, ciphertext) = sealed.split_first_chunk()?;
         keyring.open(NAME.as_bytes(), data.get("key")?.parse().ok()?, nonce, ciphertext)
     };
-    let text = open().with_context(|| format!("the ConfigMap {NAME} was changed, or is of another cluster"))?;
+    let text = open().with_context(|| format!("the ConfigMap {NAME} was changed, or belongs to another cluster"))?;
     let inheritance: Inheritance = api_json::from_slice(&text)?;
     // Any master's process can seal it, and root acts on it.
     let is_plain = |name: &String| Path::new(name).file_name().is_some_and(|plain| plain == name.as_str());
     ensure!(
         inheritance.files.keys().all(is_plain) && !inheritance.settings.contains_key("data-dir"),
-        "the ConfigMap {NAME} names a place outside of {TLS}"
+        "the ConfigMap {NAME} names a path outside {TLS}"
     );
     inheritance.write(steps)?;
     for (key, values) in inheritance.settings {

@@ -10,10 +10,9 @@ use anyhow::{Context, Result, bail, ensure};
 use api_json::Value;
 use api_kinds::path::items;
 use api_kube::{Client, Options};
+use api_kubeconfig::{Kubeconfig, endpoint};
 use api_types::View;
 use api_types::core::{Node, Pod, PodPhase};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use clap::Args as _;
 use trireme_pki::certificates::CertificateInfo;
 use trireme_pki::{CertifiedKey, key_formats};
@@ -56,7 +55,8 @@ pub async fn check(args: &Args) -> Result<Installation> {
     let access = access(&kubeconfig)?;
     let subject = CertificateInfo::read("", &access.cert_pem)?.subject;
     let name = subject.split(", ").find_map(|part| part.strip_prefix("CN=system:node:"));
-    let (name, client) = (name.context("the kubelet's certificate is no node's")?, Client::new(access.clone())?);
+    let (name, client) =
+        (name.context("the kubelet's certificate is not a node certificate")?, Client::new(access.clone())?);
     client.get("/trireme/masters").await.context("the kubelet's cluster must be Trireme's: see --take-over")?;
     let node = Node::from_json(client.get(&format!("/api/v1/nodes/{name}")).await?);
     let address = node.status().addresses().iter().find(|it| it.type_() == "InternalIP");
@@ -80,7 +80,7 @@ pub async fn check(args: &Args) -> Result<Installation> {
         is_complete: false,
     });
     if installation.name != name {
-        errors.push(format!("the master is named {} and the node {name}: a machine has one name", installation.name));
+        errors.push(format!("the master is named {} and the node {name}: the names must match", installation.name));
     }
     let own = if installation.is_master { installation.directories() } else { Vec::new() };
     (installation.is_node, installation.kubelet_kubeconfig) = (true, Some(kubeconfig));
@@ -89,7 +89,7 @@ pub async fn check(args: &Args) -> Result<Installation> {
     let used = installation.directories().into_iter().filter(|it| !own.contains(it) && preflight::has_content(it));
     installation.kept.extend(used);
     for key in installation.node_settings.keys().filter(|key| settings::FIXED.contains(&key.as_str())) {
-        errors.push(format!("the setting {key} follows from the kubelet"));
+        errors.push(format!("the setting {key} is taken from the kubelet, and cannot be set"));
     }
     let checked = preflight::check_settings("agent", &settings::of_node(&installation, None), &mut errors);
     errors.collect(checked);
@@ -132,7 +132,7 @@ fn translate(command: &[String], ignored: &[String], errors: &mut ConfigErrors) 
             result.entry(key.to_owned()).or_default().push(value);
         } else {
             errors.push(format!(
-                "the kubelet has --{flag}, which the agent lacks: --ignore-flag={flag} goes on without it"
+                "the kubelet has --{flag}, which the agent lacks: --ignore-flag={flag} continues without it"
             ));
         }
     }
@@ -157,26 +157,15 @@ fn yaml(path: &Path) -> Result<Value> {
 /// The kubelet's access to the API. A file may hold both the certificate and the key.
 fn access(kubeconfig: &Path) -> Result<Options> {
     let read = || {
-        let config = yaml(kubeconfig)?;
-        let ([cluster], [user]) = (items(&config, "clusters"), items(&config, "users")) else {
-            bail!("one cluster and one user are expected");
+        let config = Kubeconfig::new(kubeconfig, yaml(kubeconfig)?);
+        let clusters = config.clusters();
+        let users = config.users();
+        let ([(_, cluster)], [(_, user)]) = (&clusters[..], &users[..]) else {
+            bail!("expected one cluster and one user");
         };
-        let (cluster, user) = (&cluster["cluster"], &user["user"]);
-        let pem = |section: &Value, key: &str| match section[format!("{key}-data").as_str()].as_str() {
-            Some(data) => Ok(String::from_utf8(STANDARD.decode(data)?)?),
-            None => {
-                let file =
-                    kubeconfig.with_file_name("").join(section[key].as_str().with_context(|| format!("no {key}"))?);
-                fs::read_to_string(&file).with_context(|| format!("reading {}", file.display()))
-            }
-        };
-        let server = cluster["server"].as_str().and_then(|url| url.strip_prefix("https://"));
-        let server = server.context("the server is no https address")?.trim_end_matches('/');
-        let has_port = server.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-        let server = if has_port { server.to_owned() } else { format!("{server}:443") };
-        let cert_pem = certificates(&pem(user, "client-certificate")?);
-        let key_pem = key_formats::key_pair(&pem(user, "client-key")?)?.serialize_pem();
-        Ok(Options::new(vec![server], pem(cluster, "certificate-authority")?, cert_pem, key_pem))
+        let cert_pem = certificates(&user.client_certificate.pem()?);
+        let key_pem = key_formats::key_pair(&user.client_key.pem()?)?.serialize_pem();
+        Ok(Options::new(vec![endpoint(&cluster.server)?], cluster.certificate_authority.pem()?, cert_pem, key_pem))
     };
     read().with_context(|| kubeconfig.display().to_string())
 }

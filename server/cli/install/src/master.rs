@@ -137,7 +137,7 @@ async fn join(steps: &Steps, args: &Args, installation: &mut Installation) -> Re
         become_member(args, installation).await?.write(&data_dir)?;
     }
     if !tls("ca.key").exists() {
-        bail!("this token is for a read replica, which `trireme install` does not make");
+        bail!("this token is for a read replica, which `trireme install` does not support");
     }
     authority()?.read_or_issue(&tls("admin"), &administrator())?;
     let client = Client::new(access(installation.join.clone())?)?;
@@ -170,7 +170,7 @@ pub async fn become_member(args: &Args, installation: &Installation) -> Result<r
         tls_dir: TLS.into(),
     };
     let joined = tokio::time::timeout(args.timeout, trireme_join::run(&options)).await;
-    let joined = joined.context("the cluster has not taken this master in (--timeout)")??;
+    let joined = joined.context("timed out waiting for the cluster to accept this master (--timeout)")??;
     Ok(raft_node::Identity { cluster: joined.cluster_id, member: joined.id, birth: rand::random::<u64>().max(1) })
 }
 
@@ -228,7 +228,7 @@ fn write_kubeconfig(steps: &Steps, installation: &Installation) -> Result<()> {
 pub fn link(steps: &Steps, target: &Path, link: &str) -> Result<()> {
     if fs::symlink_metadata(link).is_err() && steps.begin(format_args!("link {link} to {}", target.display())) {
         fs::create_dir_all(Path::new(link).parent().unwrap_or(target))?;
-        std::os::unix::fs::symlink(target, link).with_context(|| format!("making {link}"))?;
+        std::os::unix::fs::symlink(target, link).with_context(|| format!("creating {link}"))?;
     }
     Ok(())
 }
@@ -285,7 +285,7 @@ pub async fn print_next_steps(installation: &Installation) -> Result<()> {
     if !is_default {
         say!("  export KUBECONFIG={}", kubeconfig::INSTALLED);
     }
-    say!("  kubectl get nodes\n\nWithin an hour, on two more machines, one command each makes three masters:\n");
+    say!("  kubectl get nodes\n\nFor three masters, run one of these on each of two more machines within an hour:\n");
     let (cluster, token) = (cluster_client(access.clone())?, NodeToken::generate(&access.ca_pem)?);
     for _ in 0..2 {
         let request = api_client::v1::CreateTokenRequest { ttl_s: TOKEN_TTL_S, ..Default::default() };
@@ -296,7 +296,7 @@ pub async fn print_next_steps(installation: &Installation) -> Result<()> {
     say!("\nAnd on any number of nodes:\n\n  trireme install --join {api} --token {token}\n");
     let backups =
         installation.server_settings.get("backup-to").and_then(|it| it.last()).map_or(BACKUPS, String::as_str);
-    say!("`trireme cluster add` and `trireme cluster add-node` make further tokens. Backups go to {backups}.");
+    say!("`trireme cluster add` and `trireme cluster add-node` create more tokens. Backups go to {backups}.");
     say!(
         "Keep them and the recovery key off this machine: `trireme install --restore` needs both. Save the key now:\n"
     );

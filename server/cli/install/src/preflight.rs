@@ -18,7 +18,7 @@ use crate::{master, node_identity, runtime, settings};
 const CLOCK_MIN_S: i64 = 1_767_225_600;
 /// Room for the binary, the log and a few images.
 const FREE_BYTES_MIN: u64 = 1 << 30;
-const KUBELET_PORT: u16 = 10250;
+pub const KUBELET_PORT: u16 = 10250;
 
 /// The installation to make, or to go on with.
 pub async fn check(args: &Args) -> Result<Installation> {
@@ -27,7 +27,7 @@ pub async fn check(args: &Args) -> Result<Installation> {
     if earlier.is_none()
         && let Some(file) = [SERVER_SETTINGS, NODE_SETTINGS].into_iter().find(|file| Path::new(file).exists())
     {
-        bail!("{file} is of an installation that was made by hand, which is left as it is");
+        bail!("{file} belongs to a manual installation, which is left unchanged");
     }
     let mut errors = ConfigErrors::default();
     if !Path::new("/run/systemd/system").exists() {
@@ -56,12 +56,12 @@ pub async fn check(args: &Args) -> Result<Installation> {
 fn choose(args: &Args) -> Result<Installation> {
     ensure!(
         args.join.is_empty() || args.token.is_some(),
-        "--join needs --token: `trireme cluster add` and `add-node` make one"
+        "--join needs --token: create one with `trireme cluster add` or `add-node`"
     );
     let address = args.address.or_else(|| server_kubelet::default_address(&args.join));
     let address = match (address, &local_addresses()[..]) {
         (Some(address), _) | (None, &[address]) => address,
-        (None, found) => bail!("there is no default route: choose this machine's address by --address, of {found:?}"),
+        (None, found) => bail!("there is no default route: set --address to one of {found:?}"),
     };
     let is_master = !matches!(args.token, Some(JoinToken::Node(_)));
     ensure!(is_master || !args.no_node, "--no-node needs the token of a master, and this one is for nodes");
@@ -139,14 +139,16 @@ fn check_agreement(args: &Args, earlier: &Installation, errors: &mut ConfigError
 async fn check_choices(args: &Args, installation: &Installation, errors: &mut ConfigErrors) {
     let Installation { name, address, server_settings, node_settings, .. } = installation;
     if name == "localhost" || !api_kinds::names::dns1123_subdomain(name).is_empty() {
-        errors.push(format!("{name:?} is no name for a node: give --name, of small letters, digits, '-' and '.'"));
+        errors.push(format!(
+            "{name:?} is not a valid node name: set --name, using lowercase letters, digits, '-' and '.'"
+        ));
     }
     if address.is_unspecified() || UdpSocket::bind((*address, 0)).is_err() {
         errors.push(format!("--address {address} is not this machine's"));
     }
     for key in server_settings.keys().chain(node_settings.keys()).filter(|key| settings::FIXED.contains(&key.as_str()))
     {
-        errors.push(format!("the setting {key} follows from the other flags of `trireme install`"));
+        errors.push(format!("the setting {key} is derived from other flags of `trireme install`, and cannot be set"));
     }
     let files = [
         installation.is_master.then(|| ("server", settings::of_master(installation, "new"))),

@@ -32,7 +32,7 @@ pub async fn run(settings: &str, limit: Duration, work: impl AsyncFnOnce(String)
     let serves = wait_until(limit, async || Ok(client.get("/api/v1/namespaces/kube-system").await.map(drop)?));
     let started = tokio::select! {
         served = serves => served,
-        _ = process.wait() => Err(anyhow!("the master has ended")),
+        _ = process.wait() => Err(anyhow!("the master has exited")),
     };
     let done = match started {
         Ok(()) => work(api).await,

@@ -21,10 +21,10 @@ use crate::{master, runtime, units};
 /// `trireme uninstall`
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Keep objects, volumes, backups, certificates and settings, and stay a member: `trireme install` goes on from them.
+    /// Keep objects, volumes, backups, certificates, settings and membership for a later `trireme install`.
     #[arg(long)]
     keep_data: bool,
-    /// Go on when the master cannot leave its cluster, or containers cannot be removed.
+    /// Continue even if the master cannot leave its cluster, or containers cannot be removed.
     #[arg(long)]
     force: bool,
     /// Print the steps, but change nothing.
@@ -49,8 +49,9 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
                 say!("{error:#}");
                 Ok(())
             }
-            other => other
-                .context("stopped before any data was deleted (--force would go on, even if this is its last copy)"),
+            other => {
+                other.context("stopped before any data was deleted (--force continues, even if this is its last copy)")
+            }
         };
         // First, for the cluster may refuse: without this master's data it could lose its quorum.
         if installation.is_master && installation.is_complete && !installation.has_left && !args.keep_data {
@@ -88,7 +89,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         } else if !installation.is_master && installation.is_complete && !args.keep_data {
             let Installation { name, address, .. } = &installation;
             say!(
-                "If `kubectl get node {name} -o wide` shows {address}, run on a master: trireme cluster remove-node {name}"
+                "If `kubectl get node {name} -o wide` shows {address} and NotReady, run on a master: trireme cluster remove-node {name}"
             );
         }
         Ok(())
@@ -106,7 +107,7 @@ fn describe_loss(installation: &Installation) -> String {
         (ETC.into(), "settings and manifests"),
     ];
     let deleted = paths(installation, false);
-    let mut text = format!("This stops the pods of {}, and deletes for good:\n", installation.name);
+    let mut text = format!("This stops the pods of {}, and permanently deletes:\n", installation.name);
     for (path, what) in volumes.map(|volume| (volume.path(), "a volume's data")).chain(others) {
         if path.exists() && deleted.iter().any(|directory| path.starts_with(directory)) {
             text.push_str(&format!("  {}: {what}\n", path.display()));
@@ -129,6 +130,11 @@ fn stop(steps: &Steps, unit: &str) -> Result<()> {
 /// Takes the master and its node out of the cluster, unless it is the last one.
 async fn leave(steps: &Steps, installation: &Installation) -> Result<()> {
     let (name, access) = (&installation.name, master::access(vec![installation.api().to_string()])?);
+    ensure!(
+        trireme_agent::join::is_local(installation.address),
+        "this machine does not have the address {}. If it is a clone, do not remove {name} from the cluster",
+        installation.address
+    );
     let client = api_kube::Client::new(access.clone())?;
     let mut others: Vec<String> = api_json::from_value(client.get("/trireme/masters").await?)?;
     others.retain(|master| !access.endpoints.contains(master));

@@ -84,7 +84,7 @@ pub fn log(unit: &str) -> String {
 }
 
 /// The last line of [`with_log`].
-pub const ADVICE: &str = "Fix that and run this command again; --unset KEY takes a setting back.";
+pub const ADVICE: &str = "Fix that and run this command again; --unset KEY resets a setting.";
 
 /// An error with the end of a unit's log, where the reason is.
 pub fn with_log(unit: &str, error: &anyhow::Error) -> anyhow::Error {

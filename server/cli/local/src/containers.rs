@@ -19,7 +19,7 @@ const POLL: Duration = Duration::from_millis(100);
 
 /// Starts the cluster with its real node. A machine that cannot be one leaves the cluster's shape as it was.
 pub async fn up(layout: &mut Layout) -> Result<()> {
-    ensure!(layout.shape.store_only.is_none(), "a store alone has no nodes");
+    ensure!(layout.shape.store_only.is_none(), "a --store-only cluster cannot have nodes");
     layout.shape.containers = true;
     layout.save()?;
     let outcome = async {
@@ -64,5 +64,5 @@ async fn wait_until_ready(layout: &Layout) -> Result<()> {
         }
         tokio::time::sleep(POLL).await;
     }
-    bail!("the node {REAL_NODE} is not ready; its last words:\n{}", up::log_tail(&process))
+    bail!("the node {REAL_NODE} is not ready; the end of its log:\n{}", up::log_tail(&process))
 }

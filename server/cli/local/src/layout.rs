@@ -44,7 +44,7 @@ pub struct Shape {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum StoreOnly {
-    /// In plain text, as etcd's default is.
+    /// Without TLS, as in etcd by default.
     Http,
     /// With client certificates.
     Https,
@@ -144,7 +144,7 @@ impl Layout {
     pub fn open(dir: &Path) -> Result<Self> {
         let path = dir.join("cluster.json");
         if !path.exists() {
-            bail!("no cluster in {} ({Invocation} up makes one)", dir.display());
+            bail!("no cluster in {} ({Invocation} up creates one)", dir.display());
         }
         let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
         let shape = api_json::from_str(&text).with_context(|| format!("{} is damaged", path.display()))?;
@@ -168,21 +168,20 @@ impl Layout {
             let now = shape.current_masters().len();
             if base_port.is_some_and(|p| p != shape.base_port) {
                 bail!(
-                    "{} holds a cluster of {now} masters at base port {}; {Invocation} reset forgets it, \
-                     --dir makes another",
+                    "{} holds a cluster of {now} masters at base port {}; delete it with {Invocation} reset, or choose another --dir",
                     dir.display(),
                     shape.base_port
                 );
             }
             if store_only.is_some_and(|wish| shape.store_only != Some(wish)) {
                 bail!(
-                    "{} holds another kind of cluster; {Invocation} reset forgets it, --dir makes another",
+                    "{} holds another kind of cluster; delete it with {Invocation} reset, or choose another --dir",
                     dir.display()
                 );
             }
             if masters.is_some_and(|wanted| wanted < now) {
                 bail!(
-                    "{} holds a cluster of {now} masters: {Invocation} remove {} takes one away",
+                    "{} holds a cluster of {now} masters: to shrink it, run {Invocation} remove {}",
                     dir.display(),
                     shape.master_names().last().map_or("", String::as_str)
                 );
@@ -197,7 +196,7 @@ impl Layout {
         if ![1, 3, 5, 7].contains(&masters) {
             bail!("--masters {masters}: a cluster has an odd number of masters, 1, 3 or 5");
         }
-        fs::create_dir_all(dir).with_context(|| format!("making {}", dir.display()))?;
+        fs::create_dir_all(dir).with_context(|| format!("creating {}", dir.display()))?;
         let shape = Shape {
             cluster_id: uuid::Uuid::new_v4().to_string(),
             masters,

@@ -31,7 +31,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(10);
 /// `trireme local …`
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Folder of the cluster.
+    /// Directory of the cluster.
     #[arg(long, global = true, default_value = DEFAULT_DIR, env = "TRIREME_DIR")]
     pub dir: PathBuf,
     /// What to do.
@@ -42,60 +42,60 @@ pub struct Args {
 /// What can be done with a local cluster.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Start the cluster, or what of it is not running, and wait until it serves.
+    /// Start all processes that are not running, and wait until the cluster is ready.
     Up {
-        /// Masters: 1, 3 or 5; more than there are makes a cluster grow. [default: 3]
+        /// Number of masters: 1, 3 or 5. A higher number grows an existing cluster. [default: 3]
         #[arg(long)]
         masters: Option<usize>,
-        /// Simulated nodes. [default: 5]
+        /// Number of simulated nodes. [default: 5]
         #[arg(long)]
         nodes: Option<usize>,
         /// Make this machine a node too, which runs real containers. Needs root.
         #[arg(long, conflicts_with = "store_only")]
         containers: bool,
-        /// The front door's port; the others follow from it. [default: 6440]
+        /// Port of the front door. Other ports are derived from it. [default: 6440]
         #[arg(long)]
         base_port: Option<u16>,
-        /// The store alone, without Kubernetes: etcd's API in plain text, or with client certificates when told https.
+        /// Serve only etcd's API, without Kubernetes. https requires client certificates.
         #[arg(long, value_name = "SCHEME", num_args = 0..=1, default_missing_value = "http", value_enum)]
         store_only: Option<StoreOnly>,
-        /// Flags of `trireme server` for masters that start from now on, in place of earlier ones. {dir} is a master's folder.
+        /// Flags of `trireme server` for masters started from now on, replacing earlier ones. {dir} is the master's directory.
         #[arg(last = true)]
         server_flags: Vec<String>,
     },
-    /// Stop all processes; the data stay.
+    /// Stop all processes and keep the data.
     Down,
-    /// Stop all processes and forget the data.
+    /// Stop all processes and delete the data.
     Reset(Confirmation),
     /// Start one process: m1, m2 …, front or nodes.
     Start {
-        /// Its name.
+        /// Process name.
         name: String,
     },
     /// Stop one process with SIGTERM.
     Stop {
-        /// Its name.
+        /// Process name.
         name: String,
     },
-    /// Issue all certificates anew, under the cluster's feet: what runs takes them up within seconds.
+    /// Renew all certificates. Running processes reload them within seconds.
     Renew,
-    /// Add a master: a process more, that joins the cluster.
+    /// Add a master.
     Add {
-        /// As a read replica, which serves everything and never votes.
+        /// Add a read replica, which serves all requests but never votes.
         #[arg(long)]
         replica: bool,
     },
-    /// Remove a master from the cluster for good, dead or alive.
+    /// Permanently remove a master, running or not.
     Remove {
-        /// Its name.
+        /// Master name.
         name: String,
     },
-    /// Replace a dead master: forget its folder, and let it join anew under its name.
+    /// Replace a dead master: delete its directory, and rejoin under the same name.
     Replace {
-        /// Its name.
+        /// Master name.
         name: String,
     },
-    /// Make a new cluster of one survivor, when the others are lost for good.
+    /// Create a new cluster from one master, after losing the others permanently.
     Recover {
         /// The survivor's name.
         name: String,
@@ -107,9 +107,9 @@ pub enum Command {
     Status,
     /// Print the log of one process.
     Logs {
-        /// Its name.
+        /// Process name.
         name: String,
-        /// Go on as it grows.
+        /// Keep printing new lines.
         #[arg(long, short)]
         follow: bool,
     },
@@ -181,7 +181,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
                     &Layout::open(&args.dir)?,
                     &RenewalPolicy { force: true, ..RenewalPolicy::default() },
                 )?;
-                say!("issued anew; processes take them up within seconds");
+                say!("certificates renewed; processes reload them within seconds");
                 Ok(())
             }
             Command::Status => status::print(&Layout::open(&args.dir)?).await,
@@ -205,7 +205,7 @@ async fn down(dir: &std::path::Path) -> Result<()> {
         }
     }
     containers::clean_up(&layout).await?;
-    say!("stopped; the data stay in {} ({Invocation} up resumes, {Invocation} reset forgets)", dir.display());
+    say!("stopped; the data is kept in {} ({Invocation} up resumes, {Invocation} reset deletes it)", dir.display());
     Ok(())
 }
 

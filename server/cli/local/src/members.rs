@@ -23,7 +23,7 @@ const END_LIMIT: Duration = Duration::from_secs(15);
 fn client(layout: &Layout) -> Result<Client> {
     let running = running(layout);
     if running.is_empty() {
-        bail!("no master runs: {Invocation} up starts them");
+        bail!("no master is running: {Invocation} up starts them");
     }
     let admin = CertifiedKey::read(&layout.dir.join("admin"))?;
     let ca_pem = std::fs::read_to_string(layout.ca()).context("reading the CA certificate")?;
@@ -50,7 +50,7 @@ async fn join(layout: &mut Layout, index: usize, replica: bool) -> Result<()> {
     let name = name_of(index);
     let client = client(layout)?;
     let request = v1::CreateTokenRequest { ttl_s: 0, replica, name: name.clone() };
-    let token = client.create_token(request).await.context("making a token")?;
+    let token = client.create_token(request).await.context("creating a token")?;
     let through = running(layout).into_iter().filter(|i| *i != index).map(|i| layout.api(i)).collect();
     layout.shape.joined.insert(index, Joined { replica, through });
     layout.shape.removed.remove(&index);
@@ -75,7 +75,7 @@ async fn settled(client: &Client, name: &str) -> Result<String> {
     let alone = tokio::time::timeout(CHANGE_LIMIT, async {
         loop {
             tick.tick().await;
-            let status = client.cluster_status().await.context("asking for the cluster's status")?;
+            let status = client.cluster_status().await.context("getting the cluster's status")?;
             let mut named = status.members.into_iter().filter(|m| m.name == name);
             if let (Some(member), None) = (named.next(), named.next()) {
                 return Ok(member.note);
@@ -84,7 +84,7 @@ async fn settled(client: &Client, name: &str) -> Result<String> {
     });
     match alone.await {
         Ok(note) => note,
-        Err(_) => Ok(format!("the {name} before it is still a member: trireme cluster status says why")),
+        Err(_) => Ok(format!("the previous {name} is still a member: see trireme cluster status")),
     }
 }
 
@@ -141,18 +141,18 @@ pub async fn replace(layout: &mut Layout, name: &str) -> Result<()> {
 pub async fn recover(layout: &mut Layout, name: &str) -> Result<()> {
     let survivor = index(layout, name)?;
     if let Some(other) = running(layout).first() {
-        bail!("{} runs: {Invocation} stop it first, if the cluster is lost for good", name_of(*other));
+        bail!("{} is running: if the cluster is permanently lost, {Invocation} stop it first", name_of(*other));
     }
     let process = layout.master(survivor);
     // A killed process holds its data folder until the kernel has released everything.
     if !process.released(END_LIMIT).await {
-        bail!("{name} was killed and does not end");
+        bail!("{name} was killed but has not exited");
     }
     let folder = process.folder.clone();
     let keyring = Arc::new(Keyring::open(&folder.join("tls/secrets.key"))?);
     let cluster_id = uuid::Uuid::new_v4().to_string();
     let recovered = raft_node::recover(&folder.join("data"), keyring, &cluster_id).await;
-    let held = recovered.with_context(|| format!("making a new cluster of {name}"))?;
+    let held = recovered.with_context(|| format!("creating a new cluster from {name}"))?;
     say!(
         "{name} held {} log entries, the last of term {}; what others acknowledged after that is lost",
         held.last_index,

@@ -85,7 +85,7 @@ impl Process {
         // A killed predecessor may still hold the data folder. The new process reports one that holds it for good.
         self.released(Duration::from_secs(10)).await;
         self.wait_for_ports(Duration::from_secs(10)).await?;
-        fs::create_dir_all(&self.folder).with_context(|| format!("making {}", self.folder.display()))?;
+        fs::create_dir_all(&self.folder).with_context(|| format!("creating {}", self.folder.display()))?;
         let log = fs::OpenOptions::new()
             .create(true)
             .append(true)
@@ -175,7 +175,7 @@ impl Process {
         }
         // The pid file is all that tells the next start to wait.
         if !self.released(limit).await {
-            bail!("{} does not die", self.name);
+            bail!("{} has not exited", self.name);
         }
         let _ = fs::remove_file(self.pid_path());
         Ok(matches!(state, ProcessState::Running(_)))

@@ -18,7 +18,7 @@ pub async fn print(layout: &Layout) -> Result<()> {
         let address = process.ports.first().map(|(_, port)| loopback(*port));
         let (pid, state) = match process.state() {
             ProcessState::Absent => ("-".to_owned(), "stopped".to_owned()),
-            ProcessState::Stale => ("-".to_owned(), "dead (it did not stop by itself)".to_owned()),
+            ProcessState::Stale => ("-".to_owned(), "dead (exited unexpectedly)".to_owned()),
             ProcessState::Dying => ("-".to_owned(), "dying".to_owned()),
             ProcessState::Running(pid) => {
                 let state = match address {

@@ -104,14 +104,14 @@ pub async fn wait_until_serving(layout: &Layout, process: &Process) -> Result<()
     loop {
         tick.tick().await;
         if !matches!(process.state(), ProcessState::Running(_)) {
-            bail!("{} ended; its last words:\n{}", process.name, log_tail(process));
+            bail!("{} exited; the end of its log:\n{}", process.name, log_tail(process));
         }
         if readiness::ready(address, &tls, Duration::from_secs(1)).await {
             return Ok(());
         }
         if begun.elapsed() > SERVING_LIMIT {
             bail!(
-                "{} does not serve after {} s; its last words:\n{}",
+                "{} is not ready after {} s; the end of its log:\n{}",
                 process.name,
                 SERVING_LIMIT.as_secs(),
                 log_tail(process)

@@ -305,7 +305,7 @@ fn explain(step: &Step, error: Option<&Error>) -> String {
     let verb = step.action.words()[0];
     let holds_data = step.key.is_container() || [CLAIMS, VOLUMES, STATEFUL_SETS].iter().any(|kind| step.key.is(kind));
     match error {
-        None => format!("a controller or a webhook takes each {verb} back; stop it, or correct its source"),
+        None => format!("a controller or a webhook reverts each {verb}; stop it, or correct its source"),
         Some(error) if error.code == 404 && step.key.is_custom() => {
             "its type is not served; restore its definition".to_owned()
         }

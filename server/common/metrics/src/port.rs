@@ -22,7 +22,7 @@ pub struct Args {
     /// Serve metrics here, over mutual TLS.
     #[arg(long, env = "TRIREME_METRICS_LISTEN")]
     metrics_listen: Option<SocketAddr>,
-    /// Certificate and key for it: the path of <stem>.crt and <stem>.key without the ending.
+    /// Certificate and key for the metrics port: their path without .crt and .key.
     #[arg(long, env = "TRIREME_METRICS_PAIR", value_name = "STEM")]
     metrics_pair: Option<PathBuf>,
 }

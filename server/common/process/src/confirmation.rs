@@ -6,7 +6,7 @@ use std::io::{IsTerminal, Write, stderr, stdin};
 /// The flag of a command that asks.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct Confirmation {
-    /// Do not ask for confirmation at a terminal.
+    /// Do not ask for confirmation.
     #[arg(short, long)]
     yes: bool,
 }

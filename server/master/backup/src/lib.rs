@@ -47,10 +47,10 @@ pub use target::BackupTarget;
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "backups")]
 pub struct Args {
-    /// Where the leader keeps backups: a folder (which all masters share, or each has for itself), or `s3://bucket/prefix`.
-    #[arg(long, value_name = "PLACE", env = "TRIREME_BACKUP_TO")]
+    /// Where the leader writes backups: a directory, shared or local, or `s3://bucket/prefix`.
+    #[arg(long, value_name = "LOCATION", env = "TRIREME_BACKUP_TO")]
     backup_to: Option<Location>,
-    /// From one backup to the next: 30s, 15m, 6h, 1d.
+    /// Interval between backups: 30s, 15m, 6h, 1d.
     #[arg(long, value_name = "TIME", env = "TRIREME_BACKUP_EVERY", default_value = "6h", value_parser = api_duration::flag::period)]
     backup_every: Duration,
     /// Number of scheduled backups to keep.
@@ -63,11 +63,10 @@ pub struct Args {
     /// Space for the continuous backup, which saves every change within seconds: 512Mi, 8Gi. 0 turns it off.
     #[arg(long, value_name = "SIZE", env = "TRIREME_BACKUP_CONTINUOUS_SIZE", default_value = "2Gi", value_parser = size_bytes)]
     backup_continuous_size: u64,
-    /// Put the keys of Secrets into the backups, wrapped by the passphrase in the first line of this file. Without it, keep
-    /// secrets.key elsewhere: a restore needs it.
+    /// Include secrets.key, encrypted with the passphrase in this file's first line. Otherwise keep a copy of it for restores.
     #[arg(long, value_name = "FILE", env = "TRIREME_BACKUP_PASSPHRASE_FILE")]
     backup_passphrase_file: Option<PathBuf>,
-    /// Put the history of objects into the backups too.
+    /// Include the history of objects in backups.
     #[arg(long, env = "TRIREME_BACKUP_HISTORY")]
     backup_history: bool,
     #[command(flatten)]

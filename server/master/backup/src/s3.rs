@@ -51,10 +51,10 @@ pub struct S3Args {
     /// Address of an S3-compatible store, http(s)://host:port. [default: Amazon's]
     #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL")]
     s3_endpoint: Option<String>,
-    /// Its region. The keys are taken from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN.
+    /// S3 region. Credentials come from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN.
     #[arg(long, value_name = "NAME", env = "AWS_REGION", default_value = "us-east-1")]
     s3_region: String,
-    /// Authorities that it is verified with, PEM. [default: the system's]
+    /// CA bundle for the S3 endpoint. [default: the system's]
     #[arg(long, value_name = "FILE", env = "AWS_CA_BUNDLE")]
     s3_ca: Option<PathBuf>,
 }

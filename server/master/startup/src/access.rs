@@ -21,7 +21,7 @@ use crate::webhook_config;
 /// Who is let in, how many at once, and what is recorded of it.
 #[derive(Debug, clap::Args)]
 pub struct AccessArgs {
-    /// Give clients without credentials what RBAC gives system:unauthenticated.
+    /// Accept requests without credentials, as system:unauthenticated.
     #[arg(long, action = Set, default_value_t = true, value_name = "BOOL")]
     anonymous_auth: bool,
     /// Static bearer tokens, CSV: token,user,uid,"group,group".
@@ -30,58 +30,64 @@ pub struct AccessArgs {
     /// Accept the bootstrap tokens in kube-system.
     #[arg(long, action = Set, default_value_t = true, value_name = "BOOL")]
     enable_bootstrap_token_auth: bool,
-    /// OpenID Connect issuers: an AuthenticationConfiguration of apiserver.config.k8s.io/v1. It is reloaded.
+    /// AuthenticationConfiguration (apiserver.config.k8s.io/v1) with OpenID Connect issuers. Reloaded on change.
     #[arg(long, value_name = "FILE")]
     authentication_config: Option<PathBuf>,
-    /// Authorities of users' certificates, beside the cluster's own.
+    /// Additional CAs for client certificates.
     #[arg(long, value_name = "FILE")]
     client_ca_file: Option<PathBuf>,
-    /// Authorities of front proxies, which name the user in headers.
+    /// CAs of front proxies, which identify users in headers.
     #[arg(long, value_name = "FILE")]
     requestheader_client_ca_file: Option<PathBuf>,
     /// Common names of front proxies. [default: any]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     requestheader_allowed_names: Vec<String>,
-    /// Where a front proxy names the user.
+    /// Front proxy headers with the user name.
     #[arg(long, value_name = "HEADER", value_delimiter = ',', default_value = "X-Remote-User")]
     requestheader_username_headers: Vec<HeaderName>,
-    /// Where a front proxy names the user's uid.
+    /// Front proxy headers with the user's UID.
     #[arg(long, value_name = "HEADER", value_delimiter = ',')]
     requestheader_uid_headers: Vec<HeaderName>,
-    /// Where a front proxy names the user's groups, usually X-Remote-Group.
+    /// Front proxy headers with groups, usually X-Remote-Group.
     #[arg(long, value_name = "HEADER", value_delimiter = ',')]
     requestheader_group_headers: Vec<HeaderName>,
-    /// Where a front proxy names further attributes, usually X-Remote-Extra-.
+    /// Prefixes of front proxy headers with extra attributes, usually X-Remote-Extra-.
     #[arg(long, value_name = "PREFIX", value_delimiter = ',')]
     requestheader_extra_headers_prefix: Vec<HeaderName>,
-    /// The kubeconfig of a server that answers TokenReviews (v1).
+    /// Kubeconfig of a TokenReview (v1) webhook.
     #[arg(long, value_name = "FILE")]
     authentication_token_webhook_config_file: Option<PathBuf>,
-    /// How long its answers are kept.
+    /// How long to cache TokenReview responses.
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = flag::duration)]
     authentication_token_webhook_cache_ttl: Duration,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Authorization")]
     authorization: authorization::Args,
-    /// What is audited: a Policy of audit.k8s.io/v1.
-    #[arg(long, value_name = "FILE")]
+    /// Audit Policy (audit.k8s.io/v1).
+    #[arg(long, value_name = "FILE", help_heading = "Audit")]
     audit_policy_file: Option<PathBuf>,
     /// Append audit events to this file; - is standard output.
     #[arg(long, value_name = "FILE", requires = "audit_policy_file")]
+    #[arg(help_heading = "Audit")]
     audit_log_path: Option<PathBuf>,
-    /// Megabytes at which the audit log is rotated; 0 is never.
+    /// Size at which the audit log is rotated; 0 disables rotation.
     #[arg(long, value_name = "MB", default_value_t = 100)]
+    #[arg(help_heading = "Audit")]
     audit_log_maxsize: u32,
-    /// Rotated audit logs that are kept.
+    /// Number of rotated audit logs to keep.
     #[arg(long, value_name = "COUNT", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(help_heading = "Audit")]
     audit_log_maxbackup: u16,
-    /// The kubeconfig of a server that takes audit events.
+    /// Kubeconfig of an audit webhook.
     #[arg(long, value_name = "FILE", requires = "audit_policy_file")]
+    #[arg(help_heading = "Audit")]
     audit_webhook_config_file: Option<PathBuf>,
-    /// With the next: the concurrent requests that priority levels share. Both 0 turn flow control off.
+    /// Concurrent requests shared by all priority levels.
     #[arg(long, value_name = "COUNT", default_value_t = AccessOptions::SEATS[0])]
+    #[arg(help_heading = "Flow control")]
     max_requests_inflight: u32,
-    /// Added to --max-requests-inflight.
+    /// Added to --max-requests-inflight. A total of 0 disables flow control.
     #[arg(long, value_name = "COUNT", default_value_t = AccessOptions::SEATS[1])]
+    #[arg(help_heading = "Flow control")]
     max_mutating_requests_inflight: u32,
 }
 

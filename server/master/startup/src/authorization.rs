@@ -17,25 +17,26 @@ const RELOAD_EVERY: Duration = Duration::from_secs(2);
 #[derive(Debug, clap::Args)]
 #[group(id = "authorization")]
 pub(super) struct Args {
-    /// Authorizers in their order: AlwaysAllow, AlwaysDeny, ABAC, Webhook, RBAC, Node. [default: Node,RBAC, and Webhook if it has a file]
+    /// Ordered list of authorizers: AlwaysAllow, AlwaysDeny, ABAC, Webhook, RBAC, Node. [default: Node,RBAC, and Webhook if
+    /// configured]
     #[arg(long, value_name = "MODES", env = "TRIREME_AUTHORIZATION_MODE", value_delimiter = ',')]
     authorization_mode: Vec<String>,
-    /// In place of --authorization-mode: an AuthorizationConfiguration of apiserver.config.k8s.io/v1. It is reloaded.
+    /// AuthorizationConfiguration (apiserver.config.k8s.io/v1), instead of --authorization-mode. Reloaded on change.
     #[arg(long, value_name = "FILE")]
     authorization_config: Option<PathBuf>,
-    /// The policy of ABAC: one object of JSON a line.
+    /// ABAC policy, one JSON object per line.
     #[arg(long, value_name = "FILE")]
     authorization_policy_file: Option<PathBuf>,
-    /// The kubeconfig of a server that answers SubjectAccessReviews.
+    /// Kubeconfig of a SubjectAccessReview webhook.
     #[arg(long, value_name = "FILE")]
     authorization_webhook_config_file: Option<PathBuf>,
-    /// The version of its reviews.
+    /// API version of the webhook's SubjectAccessReviews.
     #[arg(long, value_name = "VERSION", default_value = "v1", value_parser = ["v1", "v1beta1"])]
     authorization_webhook_version: String,
-    /// How long its yes is kept.
+    /// How long to cache the webhook's approvals.
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = flag::duration)]
     authorization_webhook_cache_authorized_ttl: Duration,
-    /// How long its no is kept.
+    /// How long to cache the webhook's denials.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = flag::duration)]
     authorization_webhook_cache_unauthorized_ttl: Duration,
 }

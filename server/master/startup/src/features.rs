@@ -6,9 +6,9 @@ use api_kinds::features::{FeatureGates, RuntimeConfig};
 /// Whose defaults `--feature-gates` and `--runtime-config` start from.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum Defaults {
-    /// All that Trireme's scheduler and nodes can do is on.
+    /// Everything that Trireme's scheduler and nodes support.
     Trireme,
-    /// Only what kube-apiserver has on by default.
+    /// Only what kube-apiserver enables by default.
     KubeApiserver,
 }
 
@@ -19,10 +19,10 @@ pub struct Args {
     /// Feature gates of Kubernetes 1.37: CBORServingAndStorage=true,GenericWorkload=false.
     #[arg(long, value_name = "GATE=BOOL", env = "TRIREME_FEATURE_GATES", value_delimiter = ',')]
     feature_gates: Vec<String>,
-    /// Built-in versions and resources that are served: api/beta=false,batch/v1/cronjobs=false.
+    /// Enable or disable built-in versions and resources: api/beta=false,batch/v1/cronjobs=false.
     #[arg(long, value_name = "API=BOOL", env = "TRIREME_RUNTIME_CONFIG", value_delimiter = ',')]
     runtime_config: Vec<String>,
-    /// Whose defaults --feature-gates and --runtime-config start from.
+    /// Defaults for --feature-gates and --runtime-config.
     #[arg(long, value_enum, default_value = "trireme", env = "TRIREME_FEATURE_DEFAULTS")]
     feature_defaults: Defaults,
 }

@@ -17,12 +17,12 @@ use crate::tasks::Tasks;
 #[derive(Clone, Debug, Default, clap::Args)]
 #[group(id = "duties")]
 pub struct Args {
-    /// An unused IPv4 address of the masters' subnet, which the leader holds; the same on all. The API must listen on 0.0.0.0,
-    /// and its certificates name the address. Needs CAP_NET_ADMIN and CAP_NET_RAW.
-    #[arg(long, value_name = "ADDRESS")]
+    /// Unused IPv4 address in the masters' subnet, held by the leader. Must match on all masters, and be in the API's
+    /// certificates. Requires listening on 0.0.0.0, CAP_NET_ADMIN and CAP_NET_RAW.
+    #[arg(long, value_name = "ADDRESS", help_heading = "Listeners")]
     pub(super) virtual_address: Option<Ipv4Addr>,
-    /// A directory of manifests. Their objects are applied and kept so, and deleted when they are no longer in a file,
-    /// except for namespaces, claims and others that hold data.
+    /// Directory of manifests to keep applied. Objects removed from it are deleted, except namespaces, claims and others that
+    /// hold data.
     #[arg(long, value_name = "DIRECTORY")]
     manifests: Option<PathBuf>,
 }

@@ -10,17 +10,16 @@ use server_cloud::{AddressRange, ProviderChoice};
 #[derive(Clone, Debug, Default, clap::Args)]
 #[group(id = "network")]
 pub struct Args {
-    /// The range of Services' addresses, or one for each IP family. The API's certificate must name its first address. [default:
-    /// 10.96.0.0/16]
+    /// Service address range, one per IP family. The API's certificate must include its first address. [default: 10.96.0.0/16]
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = service_range)]
     pub(super) service_cluster_ip_range: Vec<IpNet>,
-    /// The range of node ports, with both ends: FIRST-LAST or FIRST+OFFSET. Existing Services keep theirs. [default: 30000-32767]
+    /// Node port range, inclusive: FIRST-LAST or FIRST+OFFSET. Existing Services keep their ports. [default: 30000-32767]
     #[arg(long, value_name = "RANGE", value_parser = port_range)]
     pub(super) service_node_port_range: Option<(u16, u16)>,
-    /// The range of pods' addresses, or one for each IP family. Each node gets a /24 or a /64. [default: 10.42.0.0/16]
+    /// Pod address range, one per IP family. Each node gets a /24 or a /64. [default: 10.42.0.0/16]
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = pod_range)]
     pub(super) cluster_cidr: Vec<IpNet>,
-    /// Who provides load balancers, routes and instances: `local`, `external` (a cloud controller manager of yours), or a gRPC
+    /// Provider of load balancers, routes and instances: `local`, `external` (your cloud controller manager), or a gRPC
     /// provider at `unix:///PATH` or `http://HOST:PORT`.
     #[arg(long, default_value = "local")]
     cloud_provider: ProviderChoice,

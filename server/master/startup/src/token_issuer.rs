@@ -11,8 +11,8 @@ use url::Url;
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "token_issuer")]
 pub struct Args {
-    /// Issuer of ServiceAccount tokens (`iss`), an https:// URL where others find how to check them. Once for each that is to be
-    /// accepted; new tokens name the first. The same on all masters. [default: <https://kubernetes.default.svc.cluster.local>]
+    /// Issuer URL of ServiceAccount tokens (`iss`). Repeatable: all are accepted, and new tokens use the first. Must match on
+    /// all masters. [default: <https://kubernetes.default.svc.cluster.local>]
     #[arg(
         long = "service-account-issuer",
         value_name = "URL",
@@ -20,17 +20,17 @@ pub struct Args {
         value_delimiter = ','
     )]
     issuers: Vec<String>,
-    /// Where others find the keys of ServiceAccount tokens, when that is not /openid/v1/jwks under the issuer.
+    /// URL of the public keys for ServiceAccount tokens. [default: /openid/v1/jwks under the issuer]
     #[arg(long = "service-account-jwks-uri", value_name = "URL", env = "TRIREME_SERVICE_ACCOUNT_JWKS_URI")]
     jwks_uri: Option<String>,
-    /// Audiences of the API (`aud`): ServiceAccount tokens for any of these are good here. [default: the issuers]
+    /// Accepted audiences of ServiceAccount tokens (`aud`). [default: the issuers]
     #[arg(long, value_name = "NAME", env = "TRIREME_API_AUDIENCES", value_delimiter = ',')]
     api_audiences: Vec<String>,
-    /// Also accept ServiceAccount tokens that a key in this PEM file has signed: kube-controller-manager's. Once for each file.
+    /// Also accept ServiceAccount tokens signed by a key in this PEM file. Repeatable.
     #[arg(long = "service-account-key-file", value_name = "FILE")]
     key_files: Vec<PathBuf>,
-    /// New ServiceAccount tokens name their key as kube-apiserver needs it. Set it on all masters an hour before `trireme export`.
-    /// Releases below feature level 7 refuse such tokens.
+    /// Use kube-apiserver's key IDs in new ServiceAccount tokens. Set on all masters an hour before `trireme export`. Releases
+    /// below feature level 7 refuse such tokens.
     #[arg(long, action = clap::ArgAction::Set, default_value_t = false, value_name = "BOOL", env = "TRIREME_KUBERNETES_KEY_IDS")]
     pub kubernetes_key_ids: bool,
 }

@@ -36,13 +36,13 @@ const REFUSAL_LIMIT: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "certificates")]
 pub struct Flags {
-    /// A token of `trireme cluster add-node`; used only while the node has no valid certificate, a revoked one, or one of another cluster.
+    /// Join token from `trireme cluster add-node`. Used only if the node has no valid certificate for this cluster.
     #[arg(long, env = "TRIREME_NODE_TOKEN", hide_env_values = true)]
     token: Option<NodeToken>,
-    /// How long the certificates last that the node asks for: 7d, or seconds.
+    /// Requested lifetime of the node's certificates: 7d, or seconds.
     #[arg(long, default_value_t = 7 * 86_400, value_name = "TIME", value_parser = ttl_s)]
     certificate_ttl_s: i32,
-    /// Ask the cluster for the certificate of the node's port, in place of a self-signed one. An administrator approves.
+    /// Request the serving certificate from the cluster instead of self-signing it. An administrator must approve.
     #[arg(long)]
     rotate_server_certificates: bool,
 }

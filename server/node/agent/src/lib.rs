@@ -31,29 +31,29 @@ pub struct Args {
     /// Where the configuration lies.
     #[command(flatten)]
     _config: trireme_process::config_file::ConfigFile,
-    /// A KubeletConfiguration, whose fields count for the flags that are not set otherwise. --config takes one too.
+    /// KubeletConfiguration with values for flags that are not set otherwise. --config also accepts one.
     #[arg(long, value_name = "FILE")]
     kubelet_config: Option<PathBuf>,
-    /// Run pods through their phases without containers.
+    /// Simulate pods without running containers.
     #[arg(long)]
     simulated: bool,
-    /// Address of an API server; once for each master.
+    /// API address of a master. Repeatable.
     #[arg(long = "api", required = true)]
     api: Vec<String>,
     /// The cluster's CA certificate. [default: ca.crt in --tls-dir]
     #[arg(long)]
     ca: Option<PathBuf>,
-    /// Holds <node>.crt and <node>.key of each node.
+    /// Directory with <node>.crt and <node>.key.
     #[arg(long, default_value = "/var/lib/kubelet/pki")]
     tls_dir: PathBuf,
-    /// Name of the node; once for each simulated one. [default: the host name]
+    /// Node name. Repeatable with --simulated. [default: the host name]
     #[arg(long = "node")]
     nodes: Vec<String>,
     /// Where its metrics are served.
     #[command(flatten)]
     metrics: trireme_metrics::port::Args,
     /// How simulated pods behave.
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Simulated nodes")]
     behaviour: simulated::Behaviour,
     /// How containers run.
     #[command(flatten)]

@@ -16,13 +16,13 @@ use crate::process_metrics;
 /// `trireme network`
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Address of an API server; once for each master.
+    /// API address of a master. Repeatable.
     #[arg(long, required = true)]
     api: Vec<String>,
     /// The cluster's CA certificate.
     #[arg(long)]
     ca: PathBuf,
-    /// Holds NODE.crt and NODE.key.
+    /// Directory with NODE.crt and NODE.key.
     #[arg(long)]
     tls_dir: PathBuf,
     /// The name of the kubelet's Node.

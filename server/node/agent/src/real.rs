@@ -18,17 +18,17 @@ use crate::process_metrics;
 #[group(id = "real")]
 #[command(next_help_heading = "Containers")]
 pub struct Flags {
-    /// The node's address. [default: the machine's towards the masters]
+    /// The node's address. [default: from the route to the masters]
     #[arg(long)]
     node_ip: Option<IpAddr>,
-    /// Remove what a stopped agent has left (containers, mounts, cgroups, links, rules), and exit.
+    /// Remove a stopped agent's containers, mounts, cgroups, links and rules, and exit.
     #[arg(long = "cleanup", alias = "clean-up")]
     pub clean_up: bool,
     #[command(flatten)]
     pub certificates: certificates::Flags,
     #[command(flatten)]
     pub kubelet: server_kubelet::Flags,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Networking")]
     pub network: server_network::Flags,
 }
 

@@ -27,20 +27,20 @@ const STANDARD_CNI_DIRS: [&str; 2] = ["/etc/cni/net.d", "/opt/cni/bin"];
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "kubelet")]
 pub struct Flags {
-    /// Folder of volumes, images and plugins' sockets. CSI drivers and device plugins expect the default.
+    /// Directory for volumes, images and plugin sockets. CSI drivers and device plugins expect the default.
     #[arg(long, default_value = "/var/lib/kubelet", value_parser = absolute)]
     pub root_dir: PathBuf,
-    /// Folder of containers' logs. The folder `containers` beside it has a link to each, for log collectors.
+    /// Directory for container logs. Its sibling `containers` has links for log collectors.
     #[arg(long, default_value = "/var/log/pods", value_parser = absolute)]
     pub pod_logs_dir: PathBuf,
     /// Socket of a CRI runtime to use. [default: the agent runs a containerd of its own]
     #[arg(long, value_name = "SOCKET")]
     pub container_runtime_endpoint: Option<String>,
-    /// A CredentialProviderConfig, or a folder of them: programs that give logins for registries.
+    /// CredentialProviderConfig for registry credentials, or a directory of them.
     #[arg(long, value_name = "PATH", requires = "image_credential_provider_bin_dir")]
     pub image_credential_provider_config: Option<PathBuf>,
-    /// Folder of the programs of credential providers.
-    #[arg(long, value_name = "FOLDER")]
+    /// Directory of credential provider programs.
+    #[arg(long, value_name = "DIRECTORY")]
     pub image_credential_provider_bin_dir: Option<PathBuf>,
     /// Port of the node's HTTPS API: logs, exec, statistics.
     #[arg(long, default_value_t = 10250)]
@@ -48,7 +48,7 @@ pub struct Flags {
     /// Port of /healthz without TLS; 0 for none.
     #[arg(long, default_value_t = 10248)]
     pub healthz_port: u16,
-    /// Address of that port.
+    /// Listen address of /healthz.
     #[arg(long, default_value = "127.0.0.1", value_name = "ADDRESS")]
     pub healthz_bind_address: IpAddr,
     /// Whether the node's API serves logs, exec, attach and port-forward.
@@ -58,10 +58,10 @@ pub struct Flags {
     #[arg(long, default_value_t = true, action = ArgAction::Set)]
     pub enable_system_log_handler: bool,
     /// Where the runtime looks for CNI configurations. [default: /etc/cni/net.d with another runtime or network plugin]
-    #[arg(long, value_name = "FOLDER", value_parser = absolute)]
+    #[arg(long, value_name = "DIRECTORY", value_parser = absolute)]
     pub cni_conf_dir: Option<PathBuf>,
     /// Where the runtime looks for CNI plugins. [default: /opt/cni/bin with another runtime or network plugin]
-    #[arg(long, value_name = "FOLDER", value_parser = absolute)]
+    #[arg(long, value_name = "DIRECTORY", value_parser = absolute)]
     pub cni_bin_dir: Option<PathBuf>,
     /// cgroupfs or systemd, for the agent's own containerd; another runtime has its own setting. [default: cgroupfs]
     #[arg(long, value_name = "DRIVER")]
@@ -69,19 +69,19 @@ pub struct Flags {
     /// The cgroup that holds all pods.
     #[arg(long, default_value = "/kubepods", value_parser = cgroup)]
     pub cgroup_root: String,
-    /// Folder of manifests of static pods.
-    #[arg(long, value_name = "FOLDER")]
+    /// Directory of static pod manifests.
+    #[arg(long, value_name = "DIRECTORY")]
     pub pod_manifest_path: Option<PathBuf>,
-    /// The most pods that the node runs.
+    /// Maximum number of pods.
     #[arg(long, default_value_t = 110)]
     pub max_pods: u32,
-    /// Resources that pods do not get: cpu=500m,memory=1Gi.
+    /// Resources reserved for the system: cpu=500m,memory=1Gi.
     #[arg(long, value_delimiter = ',', value_parser = reservation)]
     pub system_reserved: Vec<(String, Quantity)>,
-    /// More of these, for the agent and the runtime.
+    /// Resources reserved for the agent and the runtime.
     #[arg(long, value_delimiter = ',', value_parser = reservation)]
     pub kube_reserved: Vec<(String, Quantity)>,
-    /// The most processes and threads in a pod; -1 for no limit.
+    /// Maximum number of processes and threads per pod; -1 for no limit.
     #[arg(long, default_value_t = -1, value_name = "NUMBER", allow_negative_numbers = true)]
     pub pod_max_pids: i64,
     /// NoSwap, or LimitedSwap: with cgroup v2, containers of Burstable pods get swap in proportion to their memory request.
@@ -93,41 +93,41 @@ pub struct Flags {
     /// Give containers without a seccomp profile the runtime's default one.
     #[arg(long)]
     pub seccomp_default: bool,
-    /// Pods are evicted while one of these holds.
+    /// Thresholds that evict pods immediately.
     #[arg(
         long,
         value_delimiter = ',',
         default_value = "memory.available<100Mi,nodefs.available<5%,nodefs.inodesFree<5%,pid.available<2%"
     )]
     pub eviction_hard: Vec<Threshold>,
-    /// Pods are evicted when one of these has held for its grace period: memory.available<1Gi.
+    /// Thresholds that evict pods after a grace period: memory.available<1Gi.
     #[arg(long, value_delimiter = ',')]
     pub eviction_soft: Vec<Threshold>,
     /// The grace period of each soft threshold: memory.available=1m30s.
     #[arg(long, value_delimiter = ',', value_name = "SIGNAL=TIME", value_parser = grace_period)]
     pub eviction_soft_grace_period: Vec<(Signal, Duration)>,
-    /// The most time to end that a pod gets when a soft threshold evicts it: 30s, or seconds.
+    /// Maximum termination grace period in a soft eviction: 30s, or seconds.
     #[arg(long, default_value_t = 0, value_name = "TIME", value_parser = api_duration::flag::seconds::<u32>)]
     pub eviction_max_pod_grace_period: u32,
-    /// Evictions go on until this much more than the threshold is available: nodefs.available=1Gi.
+    /// Amount that evictions reclaim beyond the threshold: nodefs.available=1Gi.
     #[arg(long, value_delimiter = ',', value_parser = |text: &str| Threshold::parse(text, '='))]
     pub eviction_minimum_reclaim: Vec<Threshold>,
-    /// How long the node still reports a pressure after it has ended: 5m, or seconds.
+    /// Delay before the node clears a pressure condition: 5m, or seconds.
     #[arg(long, default_value_t = 300, value_name = "TIME", value_parser = api_duration::flag::seconds::<u32>)]
     pub eviction_pressure_transition_seconds: u32,
-    /// Unused images are removed when their disk is fuller than this, in percent.
+    /// Disk usage in percent above which unused images are removed.
     #[arg(long, default_value_t = 85, value_parser = clap::value_parser!(u8).range(..=100))]
     pub image_gc_high_threshold: u8,
-    /// How long the data of a deleted local volume are kept, for `trireme undo`.
+    /// How long to keep the data of deleted local volumes, for `trireme undo`.
     #[arg(long, default_value = "24h", value_name = "TIME", value_parser = api_duration::flag::duration)]
     pub keep_deleted_volumes: Duration,
-    /// The data of deleted local volumes go earlier, the oldest first, when their disk is fuller than this, in percent.
+    /// Disk usage in percent above which deleted volumes are removed early, oldest first.
     #[arg(long, default_value_t = 80, value_parser = clap::value_parser!(u8).range(..=100))]
     pub deleted_volumes_high_threshold: u8,
     /// A container's log is rotated at this size.
     #[arg(long, default_value = "10Mi", value_parser = quantity)]
     pub container_log_max_size: Quantity,
-    /// How long pods get to end when the machine shuts down: 30s, or seconds.
+    /// Time for pods to terminate when the machine shuts down: 30s, or seconds.
     #[arg(long, default_value_t = 30, value_name = "TIME", value_parser = api_duration::flag::seconds::<u32>)]
     pub shutdown_grace_seconds: u32,
     #[command(flatten)]
@@ -138,7 +138,7 @@ pub struct Flags {
     /// Taints of a new node: key=value:NoSchedule.
     #[arg(long, value_delimiter = ',', value_parser = taint)]
     pub register_with_taints: Vec<Taint>,
-    /// Sysctls that pods may set beside the safe ones: names, or prefixes with *.
+    /// Unsafe sysctls that pods may set: names, or prefixes with *.
     #[arg(long, value_delimiter = ',')]
     pub allowed_unsafe_sysctls: Vec<String>,
     /// The name servers of pods. [default: the Service kube-dns]
@@ -153,7 +153,7 @@ pub struct Flags {
     /// With `external`, a cloud controller manager initializes the node and sets its addresses.
     #[arg(long, value_parser = ["external"])]
     pub cloud_provider: Option<String>,
-    /// The providerID of a new node: how its cloud names the machine.
+    /// Cloud providerID of a new node.
     #[arg(long)]
     pub provider_id: Option<String>,
 }

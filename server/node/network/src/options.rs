@@ -10,16 +10,16 @@ use server_node_metrics::Source;
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "network")]
 pub struct Flags {
-    /// How packets reach the pods of other nodes; the same on all nodes.
+    /// How packets reach pods on other nodes. Must match on all nodes.
     #[arg(long, value_enum, default_value = "vxlan")]
     pub(crate) pod_network: PodNetwork,
-    /// The MTU of pods' links. [default: that of the node's link, less the tunnel's headers]
+    /// MTU of pod interfaces. [default: the node's, minus the tunnel overhead]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1280..=65000))]
     pub(crate) pod_mtu: Option<u32>,
     /// Leave Services to kube-proxy, or to another network plugin.
     #[arg(long)]
     pub(crate) no_service_proxy: bool,
-    /// Where the service proxy serves kube-proxy's metrics, without TLS; port 0 for nowhere.
+    /// Listen address for kube-proxy's metrics, without TLS; port 0 disables them.
     #[arg(long, default_value = "127.0.0.1:10249", value_name = "ADDRESS")]
     pub(crate) proxy_metrics_bind_address: SocketAddr,
 }
@@ -37,9 +37,9 @@ pub(crate) enum PodNetwork {
     Vxlan,
     /// Through an encrypted tunnel.
     Wireguard,
-    /// By a route, to nodes on the same link; through the tunnel to others.
+    /// Direct routes to nodes on the same link, and a tunnel to others.
     HostGw,
-    /// By the machines' network, which has routes from a cloud provider.
+    /// Routes set up by a cloud provider.
     Routed,
     /// Another network plugin connects pods, and enforces NetworkPolicies.
     None,

@@ -12,13 +12,13 @@ const DELAY_MAX_MS: u64 = 10 * 365 * 86_400_000;
 /// Defaults of all pods of the process. A pod overrides each with the annotation `simulated.trireme.io/<name>`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Behaviour {
-    /// From being bound to its containers running: 2s, or milliseconds. Annotation: start-delay-ms.
+    /// Time until a scheduled pod runs: 2s, or milliseconds. Annotation: start-delay-ms.
     #[arg(long, default_value_t = 20, value_name = "TIME", value_parser = api_duration::flag::milliseconds::<u64>)]
     pub start_delay_ms: u64,
-    /// From running to ready: 2s, or milliseconds. Annotation: ready-delay-ms.
+    /// Time until a running pod is ready: 2s, or milliseconds. Annotation: ready-delay-ms.
     #[arg(long, default_value_t = 0, value_name = "TIME", value_parser = api_duration::flag::milliseconds::<u64>)]
     pub ready_delay_ms: u64,
-    /// From SIGTERM to the end: 2s, or milliseconds (never longer than the grace). Annotation: stop-delay-ms.
+    /// Time a pod takes to terminate, at most its grace period: 2s, or milliseconds. Annotation: stop-delay-ms.
     #[arg(long, default_value_t = 100, value_name = "TIME", value_parser = api_duration::flag::milliseconds::<u64>)]
     pub stop_delay_ms: u64,
     /// Cores of each node.
@@ -27,7 +27,7 @@ pub struct Behaviour {
     /// Memory of each node.
     #[arg(long, default_value = "64Gi")]
     pub node_memory: String,
-    /// Pods of each node at most.
+    /// Maximum number of pods per node.
     #[arg(long, default_value_t = 110)]
     pub node_pods: u32,
 }

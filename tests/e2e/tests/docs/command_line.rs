@@ -118,9 +118,34 @@ async fn top_shows_the_cluster_through_any_member() {
             assert!(shown.contains(words), "{words:?} is not in\n{shown}");
         }
         assert!(!shown.contains('\x1b'), "no colours in a script's output");
+        assert!(shown.lines().count() <= 24, "it fits a screen:\n{shown}");
     }
+    check_connection_flags(&cluster);
     cluster.kill("m1").expect("killed");
     cluster.leader().await.expect("another leader");
     let shown = ok(&["top", "--once", "--kubeconfig", config.to_str().expect("UTF-8")]);
     assert!(shown.contains("2 of 3 members answer") && shown.contains("gone: "), "{shown}");
+}
+
+/// The kubeconfig has no current context, a dead server and relative paths, so a command succeeds only if it follows every flag.
+fn check_connection_flags(cluster: &Cluster) {
+    let kubeconfig = cluster.dir().join("other.yaml");
+    let text = "
+contexts: [{name: other, context: {cluster: c, user: u}}]
+clusters: [{name: c, cluster: {server: 'https://127.0.0.1:0', certificate-authority: ca.crt}}]
+users: [{name: u, user: {client-certificate: admin.crt, client-key: admin.key}}]";
+    std::fs::write(&kubeconfig, text).expect("written");
+    let directory = tempfile::tempdir().expect("a directory");
+    for line in ["top --once", "cluster status", "certs revocations", "snapshot save backup", "health --timeout-ms=30s"]
+    {
+        let output = Command::new(binary())
+            .args(line.split(' '))
+            .arg("--context=other")
+            .args((0..3).map(|master| format!("--server=https://{}", cluster.api(master))))
+            .env("KUBECONFIG", &kubeconfig)
+            .current_dir(directory.path())
+            .output()
+            .expect("the binary");
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+    }
 }

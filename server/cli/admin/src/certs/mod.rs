@@ -34,15 +34,15 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Issue what is missing and renew what has lived two thirds of its time; the rest is kept. What runs takes new ones up.
+    /// Issue missing certificates, and renew those past two thirds of their lifetime. Running processes reload them.
     Issue(Issue),
-    /// Issue a client certificate: for Prometheus (--group=system:monitoring), for a person.
+    /// Issue a client certificate for a person, or for Prometheus (--group=system:monitoring).
     Client(Client),
     /// Revoke client certificates: every master and node refuses them within a second, on open connections too.
     Revoke(revocations::Revoke),
-    /// List the revocations that are in force.
+    /// List revoked certificates.
     Revocations(revocations::List),
-    /// Replace the cluster's CA while it serves; the old one stays trusted. As root on a master of `trireme install`.
+    /// Replace the CA without downtime; the old one stays trusted. Run as root on an installed master.
     RotateCa(rotation::Args),
     /// Stop trusting the CA that `rotate-ca` has replaced.
     RetireCa {
@@ -59,7 +59,7 @@ enum Command {
     },
     /// Print the administrator's kubeconfig.
     Kubeconfig {
-        /// The folder that `issue` was given as --admin.
+        /// The --admin directory of `issue`.
         #[arg(long)]
         admin: PathBuf,
     },
@@ -67,41 +67,41 @@ enum Command {
 
 #[derive(Debug, clap::Args)]
 struct Issue {
-    /// Holds the authority's key and the keyring of Secrets: keep it apart from everything that runs.
+    /// Directory of the CA's key and secrets.key. Keep it away from the running cluster.
     #[arg(long)]
     authority: PathBuf,
-    /// Gets the administrator's certificate and kubeconfig.
+    /// Output directory for the administrator's certificate and kubeconfig.
     #[arg(long)]
     admin: PathBuf,
-    /// Where the kubeconfig leads.
+    /// Server URL to write into the kubeconfig.
     #[arg(long, default_value = "https://127.0.0.1:6440")]
     server: String,
-    /// A master and the folder for its --tls-dir; once for each.
-    #[arg(long = "master", value_name = "NAME=FOLDER")]
+    /// A master and its --tls-dir. Repeatable.
+    #[arg(long = "master", value_name = "NAME=DIRECTORY")]
     masters: Vec<NamedFolder>,
-    /// Further names and addresses by which clients know the masters. A certificate keeps the names that it has.
+    /// Additional DNS name or address of the masters. Certificates keep their existing names.
     #[arg(long = "san", value_name = "NAME")]
     names: Vec<String>,
-    /// A node and the folder for its --tls-dir; once for each.
-    #[arg(long = "node", value_name = "NAME=FOLDER")]
+    /// A node and its --tls-dir. Repeatable.
+    #[arg(long = "node", value_name = "NAME=DIRECTORY")]
     nodes: Vec<NamedFolder>,
-    /// Issue all certificates anew, however fresh they are; the authority stays.
+    /// Renew all certificates now, but not the CA.
     #[arg(long)]
     renew: bool,
-    /// How long what is issued is valid: 12h, or days.
+    /// Certificate lifetime: 12h, or days.
     #[arg(long, default_value = VALID_DAYS, value_name = "TIME", value_parser = flag::duration_or_days)]
     valid_days: Duration,
-    /// Go on, and look for what is due so often: 30m, or hours.
+    /// Keep running, and check for due renewals at this interval: 30m, or hours.
     #[arg(long, value_name = "TIME", value_parser = flag::period_or_hours)]
     every_hours: Option<Duration>,
-    /// A folder that gets the authority's certificate alone.
-    #[arg(long = "trust", value_name = "FOLDER")]
+    /// Output directory for the CA certificate only.
+    #[arg(long = "trust", value_name = "DIRECTORY")]
     trust: Vec<PathBuf>,
 }
 
 #[derive(Debug, clap::Args)]
 struct Client {
-    /// Holds the authority's key.
+    /// Directory of the CA's key.
     #[arg(long)]
     authority: PathBuf,
     /// The user's name.
@@ -110,10 +110,10 @@ struct Client {
     /// The user's group.
     #[arg(long)]
     group: Option<String>,
-    /// How long the certificate is valid: 12h, or days.
+    /// Certificate lifetime: 12h, or days.
     #[arg(long, default_value = VALID_DAYS, value_name = "TIME", value_parser = flag::duration_or_days)]
     valid_days: Duration,
-    /// Gets <user>.crt, <user>.key and ca.crt.
+    /// Output directory for <user>.crt, <user>.key and ca.crt.
     #[arg(long)]
     out: PathBuf,
     #[command(flatten)]
@@ -123,11 +123,7 @@ struct Client {
 impl Client {
     fn run(&self) -> Result<()> {
         let (cert, key) = (self.authority.join("ca.crt"), self.authority.join("ca.key"));
-        anyhow::ensure!(
-            key.exists(),
-            "{} is not there: only the authority's holder issues certificates",
-            key.display()
-        );
+        anyhow::ensure!(key.exists(), "{} does not exist: issuing certificates requires the CA's key", key.display());
         let authority = CertificateAuthority::open_or_generate(&cert, &key)?;
         let subject = Subject {
             common_name: self.user.clone(),
@@ -135,7 +131,7 @@ impl Client {
             client: true,
             ..Subject::default()
         };
-        anyhow::ensure!(!self.user.contains(['/', '\\']), "{} cannot be the name of a file", self.user);
+        anyhow::ensure!(!self.user.contains(['/', '\\']), "{} is not a valid file name", self.user);
         let stem = self.out.join(&self.user);
         overwrite::check_user(&stem, &self.user)?;
         if overwrite::is_of_a_master(&self.out) {
@@ -168,7 +164,7 @@ impl FromStr for NamedFolder {
             Some((name, folder)) if !name.is_empty() && !folder.is_empty() => {
                 Ok(Self { name: name.to_owned(), folder: folder.into() })
             }
-            _ => Err(anyhow!("expected <name>=<folder>")),
+            _ => Err(anyhow!("expected NAME=DIRECTORY")),
         }
     }
 }

@@ -54,13 +54,13 @@ pub fn check_user(stem: &Path, user: &str) -> Result<()> {
 
 /// Writes `ca.crt`. It keeps one that trusts this CA and further ones, as during a rotation.
 pub fn write_ca(directory: &Path, authority: &CertificateAuthority) -> Result<()> {
-    fs::create_dir_all(directory).with_context(|| format!("making {}", directory.display()))?;
+    fs::create_dir_all(directory).with_context(|| format!("creating {}", directory.display()))?;
     let path = directory.join("ca.crt");
     let present = read_file(&path).unwrap_or_default();
     let known = known_cas(authority);
     let trusts_more = authority.own.is_in(&present) && entries(&present).iter().any(|ca| !ca.is_in(&known));
     if trusts_more {
-        say!("{} is kept: it has further CAs", path.display());
+        say!("{} is kept: it contains additional CAs", path.display());
     } else if present != authority.cert_pem {
         write_public(&path, authority.cert_pem.as_bytes())?;
     }

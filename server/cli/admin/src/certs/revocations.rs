@@ -26,10 +26,10 @@ pub struct Revoke {
     /// PEM files of certificates, or kubeconfigs.
     #[arg(required_unless_present_any = ["serials", "users"])]
     files: Vec<PathBuf>,
-    /// The serial number of a certificate, hexadecimal; once for each.
+    /// Serial number of a certificate. Repeatable.
     #[arg(long = "serial", value_name = "HEX")]
     serials: Vec<String>,
-    /// All certificates that were issued to this user until now; once for each.
+    /// Revoke all certificates issued to this user so far. Repeatable.
     #[arg(long = "user", value_name = "NAME")]
     users: Vec<String>,
     #[command(flatten)]
@@ -58,7 +58,7 @@ impl Revoke {
             say!("the certificate with serial {serial} is revoked");
         }
         for user in users {
-            say!("the certificates of {user} are revoked; those that are issued from now on are good");
+            say!("the certificates of {user} are revoked; new ones will be valid");
         }
         if locks_out {
             say!("{LOCKOUT}");
@@ -83,7 +83,7 @@ fn serial_of(path: &Path) -> Result<String> {
 /// `trireme certs revocations`
 #[derive(Debug, clap::Args)]
 pub struct List {
-    /// How to print: table, json, yaml.
+    /// Output format: table, json or yaml.
     #[arg(short, long, default_value = "table")]
     output: Output,
     #[command(flatten)]
@@ -92,7 +92,7 @@ pub struct List {
 
 impl List {
     pub async fn run(self) -> Result<()> {
-        let all = self.access.client(DEADLINE)?.revocations().await.context("asking for the revocations")?;
+        let all = self.access.client(DEADLINE)?.revocations().await.context("listing revocations")?;
         let since = |revocation: &v1::Revocation| rfc3339(revocation.revoked_s.saturating_mul(1_000_000));
         let value = |one: &v1::Revocation| json!({"kind": one.kind.as_str(), "name": one.name.as_str(), "revokedAt": since(one)});
         if !self.output.value(&json!({"revocations": all.iter().map(value).collect::<Vec<Value>>()})) {

@@ -23,10 +23,10 @@ const NODES_POLL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// How long each stage may take.
+    /// Timeout of each stage.
     #[arg(long, value_name = "TIME", default_value = "3m", value_parser = api_duration::flag::period)]
     timeout: Duration,
-    /// Do not wait for nodes. One that runs a stock kubelet needs the new CA and a new certificate by hand.
+    /// Do not wait for nodes. Stock kubelets need the new CA and certificate installed manually.
     #[arg(long)]
     ignore_nodes: bool,
 }
@@ -58,7 +58,7 @@ pub async fn rotate(args: &Args) -> Result<()> {
 
 pub async fn retire(args: &Args, confirmation: Confirmation) -> Result<()> {
     let (rotation, ca) = Rotation::begin(args).await?;
-    ensure!(ca.has_predecessor() && !ca.has_successor(), "run `trireme certs rotate-ca` to its end first");
+    ensure!(ca.has_predecessor() && !ca.has_successor(), "finish `trireme certs rotate-ca` first");
     if ca.trusts_predecessor() {
         confirmation.ask("All kubeconfigs and client certificates from before the rotation will stop working.")?;
         rotation.reach(&ca, "have certificates of the new CA").await?;
@@ -89,8 +89,9 @@ impl<'a> Rotation<'a> {
         for member in members {
             let client = connect(member.api_address)?;
             let found = status(&client).await;
-            let found =
-                found.with_context(|| format!("{} must serve, and run a build that rotates the CA", member.name))?;
+            let found = found.with_context(|| {
+                format!("{} must be ready, and run a version that supports CA rotation", member.name)
+            })?;
             ensure!(found.signer.is_some(), "{} has no ca.key, which every member needs for a rotation", member.name);
             masters.push((member.name, client));
         }
@@ -101,16 +102,23 @@ impl<'a> Rotation<'a> {
     /// Brings masters and nodes to a stage.
     async fn reach(&self, ca: &CertificateAuthority, stage: &str) -> Result<()> {
         let (files, advice) =
-            (api_json::to_value(ca.files())?, "the rotation has stopped; this command goes on from here");
+            (api_json::to_value(ca.files())?, "the rotation has stopped; run this command again to continue");
         for (name, client) in &self.masters {
             client.create(CA_PATH, &files).await.with_context(|| name.clone()).context(advice)?;
         }
         for (name, client) in &self.masters {
             let runs_with_them = async || {
                 let CaStatus { ca_pem, signer, port_issuers, .. } = status(client).await?;
-                ensure!(ca_pem == ca.cert_pem && signer.as_ref() == Some(&ca.own.subject), "it runs with other files");
+                ensure!(
+                    ca_pem == ca.cert_pem && signer.as_ref() == Some(&ca.own.subject),
+                    "it has not loaded the new files"
+                );
                 let is_reissued = port_issuers.iter().all(|issuer| *issuer == ca.own.subject);
-                ensure!(is_reissued || ca.has_successor(), "its certificates are of {}", port_issuers.join(" and "));
+                ensure!(
+                    is_reissued || ca.has_successor(),
+                    "its certificates were issued by {}",
+                    port_issuers.join(" and ")
+                );
                 Ok(())
             };
             wait_until(self.args.timeout, runs_with_them).await.with_context(|| name.clone()).context(advice)?;
@@ -133,7 +141,7 @@ impl<'a> Rotation<'a> {
             }
             tokio::time::sleep(NODES_POLL).await;
             let names: Vec<String> = nodes.into_iter().map(|(name, _)| name).collect();
-            bail!("these nodes do not follow the rotation (--ignore-nodes goes on without them): {}", names.join(", "))
+            bail!("these nodes have not completed the rotation (--ignore-nodes skips them): {}", names.join(", "))
         };
         if self.args.ignore_nodes { Ok(()) } else { wait_until(self.args.timeout, all_have_followed).await }
     }

@@ -24,7 +24,7 @@ pub async fn run(access: Options, output: Output, ttl_s: u32) -> Result<()> {
     client
         .create("/api/v1/namespaces/kube-system/secrets", &token.secret(&expiration))
         .await
-        .context("making a token")?;
+        .context("creating a token")?;
     let masters: Vec<String> = api_json::from_value(client.get("/trireme/masters").await?)?;
     let command = format!("trireme agent --api={} --token={token}", masters.join(" --api="));
     if !output

@@ -21,10 +21,10 @@ use futures::future::LocalBoxFuture;
 pub struct Args {
     #[command(flatten)]
     access: ClusterAccess,
-    /// How to print: table, json, yaml.
+    /// Output format: table, json or yaml.
     #[arg(short, long, global = true, default_value = "table")]
     output: Output,
-    /// How long an order may take: 30s, or seconds.
+    /// Request timeout: 30s, or seconds.
     #[arg(long, global = true, default_value_t = 30, value_name = "TIME", value_parser = api_duration::flag::seconds::<u64>)]
     timeout_s: u64,
     #[command(subcommand)]
@@ -33,56 +33,56 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Show the members: who leads, who votes, how far each is.
+    /// Show the members, their roles and their progress.
     Status,
-    /// Make a token, and print the command that a new master joins with.
+    /// Create a token, and print the join command for a new master.
     Add {
-        /// For a member of this name only; that of a dead master replaces it.
+        /// Restrict the token to this name. Use a dead master's name to replace it.
         #[arg(long)]
         name: Option<String>,
-        /// For a read replica, which serves everything and never votes.
+        /// Add a read replica, which serves all requests but never votes.
         #[arg(long)]
         replica: bool,
-        /// How long the token lasts: 1h, or seconds.
+        /// Token lifetime: 1h, or seconds.
         #[arg(long, default_value_t = 600, value_name = "TIME", value_parser = api_duration::flag::seconds::<u32>)]
         ttl_s: u32,
     },
-    /// Make a token, and print the command that machines join with as nodes.
+    /// Create a token, and print the join command for nodes.
     AddNode {
-        /// How long the token lasts: 1h, or seconds.
+        /// Token lifetime: 1h, or seconds.
         #[arg(long, default_value_t = 3600, value_name = "TIME", value_parser = api_duration::flag::seconds::<u32>)]
         ttl_s: u32,
     },
-    /// Let a master vote that was demoted.
+    /// Make a demoted master a voter again.
     Promote {
         /// Name or id.
         member: String,
     },
-    /// Take a voter's vote; it goes on serving.
+    /// Make a master a non-voter. It keeps serving.
     Demote {
         /// Name or id.
         member: String,
     },
-    /// Remove a member for good, dead or alive, and revoke its certificates.
+    /// Permanently remove a member, running or not, and revoke its certificates.
     Remove {
         /// Name or id.
         member: String,
         #[command(flatten)]
         confirmation: Confirmation,
     },
-    /// Delete a Node, and revoke its certificates: the machine needs a token to come back.
+    /// Delete a Node and revoke its certificates. Rejoining requires a token.
     RemoveNode {
         /// The name of the Node.
         node: String,
         #[command(flatten)]
         confirmation: Confirmation,
     },
-    /// Hand leadership to a member.
+    /// Transfer leadership to a member.
     Transfer {
         /// Name or id.
         member: String,
     },
-    /// Make a new cluster of one stopped survivor, when the quorum of the old one is lost for good.
+    /// Create a new cluster from one stopped master, after a permanent loss of quorum.
     Recover(recover::Recover),
 }
 
@@ -96,7 +96,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         let output = args.output;
         match args.command {
             Command::Status => {
-                let status = client.cluster_status().await.context("asking for the cluster's status")?;
+                let status = client.cluster_status().await.context("getting the cluster's status")?;
                 print::status(output, &status)
             }
             Command::Add { name, replica, ttl_s } => add(&client, output, name, replica, ttl_s).await,
@@ -111,7 +111,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             }
             Command::Remove { member, confirmation } => {
                 confirmation.ask(&format!(
-                    "This stops the master {member} and revokes its certificates. It needs a token to come back."
+                    "This stops the master {member} and revokes its certificates. Rejoining requires a token."
                 ))?;
                 let note = client.remove(&member).await.with_context(|| format!("removing {member}"))?;
                 print::changed(output, &member, "is removed", &note)
@@ -125,16 +125,16 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
                     output,
                     &member,
                     "leads",
-                    &note.with_context(|| format!("handing leadership to {member}"))?,
+                    &note.with_context(|| format!("transferring leadership to {member}"))?,
                 )
             }
-            Command::Recover(_) => unreachable!("seen to above"),
+            Command::Recover(_) => unreachable!("handled above"),
         }
     })
 }
 
 async fn add(client: &Client, output: Output, name: Option<String>, replica: bool, ttl_s: u32) -> Result<()> {
     let request = v1::CreateTokenRequest { ttl_s, replica, name: name.clone().unwrap_or_default() };
-    let token = client.create_token(request).await.context("making a token")?;
+    let token = client.create_token(request).await.context("creating a token")?;
     print::token(output, &token, name.as_deref().unwrap_or("<name>"), replica)
 }

@@ -82,13 +82,13 @@ pub fn token(output: Output, token: &v1::CreateTokenResponse, name: &str, replic
     if output.value(&value) {
         return Ok(());
     }
-    say!("On the new machine, within the token's time:\n");
+    say!("On the new machine, before the token expires:\n");
     if !replica {
         let name = if name.starts_with('<') { String::new() } else { format!(" --name={name}") };
         say!("  trireme install{name} {} --token={}\n\nOr, without systemd:\n", joins.join(" "), token.token);
     }
     say!("  {command} \\");
-    say!("    --data-dir=<folder> --tls-dir=<folder> --api-listen=<address:port> --peer-listen=<address:port>\n");
+    say!("    --data-dir=<directory> --tls-dir=<directory> --api-listen=<address:port> --peer-listen=<address:port>\n");
     say!(
         "It joins as a learner and votes when it has caught up and the number of voters stays odd: `trireme cluster status`."
     );

@@ -21,16 +21,16 @@ const PROBE_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 pub struct Recover {
-    /// The survivor's data folder. The survivor must be stopped.
+    /// Data directory of the surviving master, which must be stopped.
     #[arg(long)]
     data_dir: PathBuf,
-    /// The survivor's TLS folder, which holds secrets.key.
+    /// TLS directory of the surviving master, with secrets.key.
     #[arg(long)]
     tls_dir: PathBuf,
-    /// Do it. Without this, only say what the survivor holds and what may be lost.
+    /// Recover. Without this flag, only report what may be lost.
     #[arg(long)]
     yes: bool,
-    /// Although a quorum of the old cluster answers.
+    /// Recover even if the old cluster still has a quorum.
     #[arg(long)]
     force: bool,
 }
@@ -56,7 +56,7 @@ impl Recover {
             bail!("nothing was changed: add --yes to make a new cluster of {}", survivor.member.name);
         }
         let cluster_id = uuid::Uuid::new_v4().to_string();
-        raft_node::recover(&self.data_dir, keyring, &cluster_id).await.context("making a new cluster")?;
+        raft_node::recover(&self.data_dir, keyring, &cluster_id).await.context("creating a new cluster")?;
         let name = &survivor.member.name;
         if output.value(&json!({"clusterID": cluster_id, "survivor": value(&survivor)})) {
             return Ok(());
@@ -67,7 +67,7 @@ impl Recover {
             "It refuses the other masters of {}. Keep them stopped: they could still serve each other.",
             survivor.cluster_id
         );
-        say!("Once you have checked the data, take each of them in again with `trireme cluster add --name NAME`.");
+        say!("Once you have checked the data, add each of them again with `trireme cluster add --name NAME`.");
         Ok(())
     }
 }
@@ -112,12 +112,12 @@ fn explain(survivor: &Survivor, output: Output) {
         member.id
     );
     say!(
-        "What may be lost: every write that the others acknowledged after that entry without {}. Nobody can count them.",
+        "What may be lost: every write that the others acknowledged after that entry without {}. Their number is unknown.",
         member.name
     );
     say!("Of its own entries, those after {committed_index} may never have been acknowledged; they are kept.");
-    say!("Another survivor with a higher term, or as high a term and more entries, has lost less: look there first.");
-    say!("Clients list again: the revision leaps by {}, and watches before it end.", raft_node::REVISION_BUMP);
+    say!("A survivor with a higher term, or the same term and more entries, has lost less: check the others first.");
+    say!("Clients will list again: the revision increases by {}, and earlier watches end.", raft_node::REVISION_BUMP);
 }
 
 fn value(survivor: &Survivor) -> api_json::Value {

@@ -19,7 +19,7 @@ pub async fn run(
     confirmation: Confirmation,
 ) -> Result<()> {
     let is_name = !node.is_empty() && node.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
-    ensure!(is_name && !node.starts_with('.'), "{node:?} is no name of a Node");
+    ensure!(is_name && !node.starts_with('.'), "{node:?} is not a valid Node name");
     let client = Client::new(access)?;
     if confirmation.is_interactive() {
         confirmation.ask(&describe_loss(&client, node).await?)?;

@@ -108,7 +108,7 @@ pub async fn check_binaries(
         );
     }
     if !silent.is_empty() {
-        findings.skip("binaries", format!("not known of {}", listed(silent)));
+        findings.skip("binaries", format!("unknown for {}", listed(silent)));
     }
     findings.otherwise("binaries", "the running masters and nodes have the same build");
 }

@@ -43,7 +43,7 @@ pub fn check(installation: &Installation, findings: &mut Findings) {
             let advice = format!("reinstall the package {package}, or run `trireme install --runtime-dir DIRECTORY`");
             findings.problem("programs", format!("{program} is missing, so new pods do not start"), advice);
         }
-        findings.otherwise("programs", "the node's are installed");
+        findings.otherwise("programs", "the node's programs are installed");
     }
     findings.otherwise("units", "they run, and start at boot");
     findings.otherwise("settings", "their keys and values are valid");

@@ -40,13 +40,13 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
         if report.keyring != leader.keyring {
             findings.problem(
                 "keys",
-                format!("{name} has other keys of Secrets than the leader"),
+                format!("{name} has a different secrets.key than the leader"),
                 "copy the leader's secrets.key to it, and restart it",
             );
         }
         for it in &report.certificates {
             if (it.not_after - now_s) * 100 < (it.not_after - it.not_before) * CERTIFICATE_PERCENT_MIN {
-                let text = format!("{}.crt of {name} ends in {} days", it.name, (it.not_after - now_s) / 86_400);
+                let text = format!("{}.crt of {name} expires in {} days", it.name, (it.not_after - now_s) / 86_400);
                 findings.problem(
                     "certificates",
                     text,
@@ -55,7 +55,7 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
             }
         }
     }
-    findings.otherwise("certificates", "none is near its end");
+    findings.otherwise("certificates", "none expires soon");
 
     let advice = "`journalctl -u trireme-server` on the leader says why";
     match &leader.backups {
@@ -96,7 +96,7 @@ pub async fn check_from_here(cluster: &ClusterReport, access: &Options, findings
         {
             findings.problem(
                 "ports",
-                format!("{address} of {} is out of reach from here", member.name),
+                format!("{address} of {} is unreachable from here", member.name),
                 "open it in the firewall",
             );
         }
@@ -105,8 +105,8 @@ pub async fn check_from_here(cluster: &ClusterReport, access: &Options, findings
             findings.problem("clocks", text, "timedatectl set-ntp true, on both");
         }
     }
-    findings.otherwise("ports", "the running masters are reached from here");
-    findings.otherwise("clocks", "the running masters' agree with this machine's");
+    findings.otherwise("ports", "all running masters are reachable from here");
+    findings.otherwise("clocks", "all running masters agree with this machine");
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ pub fn check(own: &str, nodes: &[Value], [dns, api]: &[Value; 2], findings: &mut
                     findings.problem("DNS", format!("{dns}: {error}"), "`journalctl -u trireme-node` says why")
                 }
             }
-            return findings.skip("pod network", "it is another plugin's, or the node does not run");
+            return findings.skip("pod network", "another plugin provides it, or the node is not running");
         }
         Err(error) => {
             return findings.problem(

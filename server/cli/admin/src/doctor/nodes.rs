@@ -16,7 +16,7 @@ use super::masters::SKEW_MAX_MS;
 const PRESSURES: [(&str, &str); 4] = [
     ("DiskPressure", "free space on it: it evicts pods"),
     ("MemoryPressure", "lower the pods' use of memory, or add some: it evicts pods"),
-    ("PIDPressure", "find the pod that starts so many processes"),
+    ("PIDPressure", "find the pod that starts too many processes"),
     ("NetworkUnavailable", "`journalctl -u trireme-node` there says why"),
 ];
 /// A node that has not renewed its lease for so long is not ready, unless its clock is behind or nothing can be written.

@@ -17,7 +17,7 @@ pub(super) struct Args {
     /// `s3://bucket/prefix/name`, as `trireme snapshot list` shows it.
     #[arg(value_name = "BACKUP")]
     from: String,
-    /// The file to write. One that exists is kept, and refused.
+    /// Output file. It must not exist.
     file: PathBuf,
     #[command(flatten)]
     s3: S3Args,

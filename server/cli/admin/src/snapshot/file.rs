@@ -78,7 +78,7 @@ pub(super) fn of_file(path: &Path, summary: &BackupSummary) -> Result<Value> {
 
 /// Runs a function on a blocking thread.
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.context("the work was cut short")?
+    tokio::task::spawn_blocking(work).await.context("the operation was interrupted")?
 }
 
 /// Reads and checks a backup: a file, or an object in a store.
@@ -98,9 +98,8 @@ pub(super) async fn open(name: &str, s3: &S3Args) -> Result<CheckedBackup> {
 /// Reads and checks a backup file.
 pub(super) fn read(path: &Path) -> Result<CheckedBackup> {
     let name = || format!("{}", path.display());
-    let mut file = File::open(path).with_context(|| {
-        format!("opening {} (`trireme snapshot list` shows what masters keep at a place)", path.display())
-    })?;
+    let mut file = File::open(path)
+        .with_context(|| format!("opening {} (`trireme snapshot list` shows the available backups)", path.display()))?;
     let bytes = file.metadata().with_context(name)?.len();
     let mut first = Vec::new();
     (&mut file).take(4096).read_to_end(&mut first).with_context(name)?;

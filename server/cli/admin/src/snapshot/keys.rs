@@ -25,19 +25,19 @@ const WITHOUT_KEY: &str = "If the key is lost, --without-secrets restores everyt
 
 #[derive(Debug, clap::Args)]
 pub(super) struct KeyArgs {
-    /// What `trireme snapshot recovery-key` printed, or the cluster's secrets.key; - is standard input.
+    /// Output of `trireme snapshot recovery-key`, or the cluster's secrets.key; - is standard input.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["secrets_key", "passphrase_file"])]
     recovery_key: Option<PathBuf>,
-    /// The keys of Secrets of the cluster that the backup is from. With --passphrase-file: where to put them.
+    /// The original cluster's secrets.key. With --passphrase-file: where to write it.
     #[arg(long, value_name = "FILE")]
     secrets_key: Option<PathBuf>,
-    /// Opens the keys in the backup: the passphrase is the first line of this file.
+    /// File whose first line is the passphrase of the backup's keys.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
     /// Leave out the Secrets that cannot be decrypted, when their key is lost.
     #[arg(long)]
     without_secrets: bool,
-    /// Gets the cluster's CA and secrets.key, as the --authority of `trireme certs issue`. No file is overwritten.
+    /// Output directory for the CA and secrets.key, usable as --authority of `trireme certs issue`. Overwrites nothing.
     #[arg(long, value_name = "DIRECTORY", conflicts_with = "dir")]
     keys_dir: Option<PathBuf>,
 }
@@ -64,7 +64,7 @@ impl KeyArgs {
     pub(super) fn unlock(&self, keys: &mut Keys, state: &mut RecoveredState) -> Result<()> {
         if let Some(path) = &self.passphrase_file {
             let wrapped =
-                state.keys.as_ref().context("the backup holds no keys that a passphrase opens: give --secrets-key")?;
+                state.keys.as_ref().context("the backup has no passphrase-protected keys: use --secrets-key")?;
             keys.keyring = Some(Keyring::unwrap(wrapped, &passphrase(path)?)?);
         }
         state.files.retain(|files| !files.is_empty());

@@ -11,8 +11,8 @@ use crate::output::Output;
 /// `trireme snapshot list`
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// A folder, or `s3://bucket/prefix`: what `trireme server` was given as --backup-to.
-    #[arg(value_name = "PLACE", env = "TRIREME_BACKUP_TO")]
+    /// The masters' --backup-to: a directory, or `s3://bucket/prefix`.
+    #[arg(value_name = "LOCATION", env = "TRIREME_BACKUP_TO")]
     place: Location,
     #[command(flatten)]
     s3: S3Args,

@@ -18,7 +18,7 @@ use crate::output::Output;
 /// `trireme snapshot …`
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// How to print: table, json, yaml.
+    /// Output format: table, json or yaml.
     #[arg(short, long, global = true, default_value = "table")]
     output: Output,
     #[command(subcommand)]
@@ -27,15 +27,15 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Take a backup of a running cluster, from any master, without stopping anything.
+    /// Back up a running cluster.
     Save(save::Args),
-    /// Check a backup, and say what is in it.
+    /// Verify a backup, and summarize its contents.
     Inspect(inspect::Args),
-    /// Show the backups that masters keep at a place (`trireme server --backup-to`).
+    /// List the backups at a location.
     List(list::Args),
-    /// Copy a backup out of a store onto this disk, and check it.
+    /// Download a backup from S3, and verify it.
     Fetch(fetch::Args),
-    /// Make the data folders of a new cluster from a backup.
+    /// Create the data directories of a new cluster from a backup.
     Restore(Box<restore::Args>),
     /// Print the recovery key, the one secret that a restore needs. Keep it apart from the cluster and its backups.
     RecoveryKey(recovery_key::Args),

@@ -24,30 +24,30 @@ use crate::output::Output;
 pub(super) struct Args {
     #[command(flatten)]
     source: Source,
-    /// Folder of a new local cluster (./x up --dir starts it). It must not exist.
+    /// Directory of a new local cluster, for `trireme local up`. It must not exist.
     #[arg(long, conflicts_with = "data_dir")]
     dir: Option<PathBuf>,
-    /// Masters of the local cluster: 1, 3 or 5. [default: 3]
+    /// Number of local masters: 1, 3 or 5. [default: 3]
     #[arg(long, conflicts_with = "data_dir")]
     masters: Option<usize>,
-    /// Simulated nodes of the local cluster. [default: 5]
+    /// Number of simulated nodes. [default: 5]
     #[arg(long, conflicts_with = "data_dir")]
     nodes: Option<usize>,
-    /// The local cluster's front door. [default: 6440]
+    /// Port of the local cluster's front door. [default: 6440]
     #[arg(long, conflicts_with = "data_dir")]
     base_port: Option<u16>,
-    /// Data directory of a master; once for each on this machine. It must not exist. Restore the same state on all.
+    /// Data directory of a master. It must not exist. Repeatable. Restore the same state on all masters.
     #[arg(long, requires = "members", env = "TRIREME_DATA_DIR")]
     data_dir: Vec<PathBuf>,
-    /// A member of the new cluster, `<id>=<name>,<peer address>,<api address>`; once for each, the same on all.
+    /// Member of the new cluster: `<id>=<name>,<peer address>,<api address>`. Repeatable; must match on all masters.
     #[arg(long = "member", value_delimiter = ';', env = "TRIREME_MEMBERS")]
     members: Vec<FirstMember>,
-    /// The id of the new cluster, which then overrides that of `trireme server`.
+    /// ID of the new cluster. Overrides --cluster-id of `trireme server`.
     #[arg(long, value_name = "ID", requires = "data_dir")]
     cluster_id: Option<String>,
     #[command(flatten)]
     keys: KeyArgs,
-    /// By how much to raise all revisions, so that none is below one that a client has seen since the backup.
+    /// Amount added to all revisions, so that clients never see them decrease.
     #[arg(long, value_name = "N", default_value_t = RevisionBump::default().0)]
     raise_revisions_by: u64,
 }
@@ -154,7 +154,7 @@ fn restore_masters(args: &Args, keys: Keys, seed: &RestoredState) -> Result<()> 
 
 fn write_data_folder(folder: &Path, members: &[Member], keyring: Arc<Keyring>, seed: &RestoredState) -> Result<()> {
     if let Some(parent) = folder.parent() {
-        std::fs::create_dir_all(parent).with_context(|| format!("making {}", parent.display()))?;
+        std::fs::create_dir_all(parent).with_context(|| format!("creating {}", parent.display()))?;
     }
     Ok(raft_node::restore(folder, members, keyring, seed)?)
 }

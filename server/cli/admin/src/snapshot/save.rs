@@ -5,33 +5,35 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use api_client::{Backup, Client, v1};
+use api_client::{Backup, v1};
 use trireme_pki::keyring::passphrase;
-use trireme_pki::kubeconfig::INSTALLED;
 use trireme_process::say;
 
 use super::file::{self, of_file};
-use crate::cluster::access;
+use crate::cluster::access::ClusterAccess;
 use crate::output::Output;
 
 /// How often a backup that breaks off is taken anew: often enough for the masters of a cluster that restart one by one.
 const ATTEMPTS: usize = 3;
+const KUBECONFIG_HELP: &str =
+    "Kubeconfig file. [default: the local or installed cluster, else $KUBECONFIG, else ~/.kube/config]";
 
 /// `trireme snapshot save`
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("servers", |arg| arg.env("TRIREME_MASTERS").value_delimiter(',')))]
+#[command(mut_arg("kubeconfig", |arg| arg.help(KUBECONFIG_HELP)))]
 pub(super) struct Args {
-    /// The file to write. One that exists is kept, and refused.
+    /// Output file. It must not exist.
     file: PathBuf,
     #[command(flatten)]
-    connection: Connection,
-    /// trireme: checked, Secrets encrypted. etcd: as etcdctl writes it, Secrets as the API shows them.
+    access: ClusterAccess,
+    /// trireme keeps Secrets encrypted. etcd is etcdctl's format, with unencrypted Secrets.
     #[arg(long, value_enum, default_value_t = Format::Trireme)]
     format: Format,
-    /// Put the keys of Secrets into the backup, wrapped by the passphrase in the first line of this file. Without it, keep
-    /// secrets.key elsewhere: a restore needs it.
+    /// Include secrets.key, encrypted with the passphrase in this file's first line. Otherwise keep a copy of it for restores.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
-    /// Put the history of objects into the backup too.
+    /// Include the history of objects.
     #[arg(long)]
     history: bool,
 }
@@ -40,43 +42,6 @@ pub(super) struct Args {
 enum Format {
     Trireme,
     Etcd,
-}
-
-/// Which cluster, and as whom.
-#[derive(Clone, Debug, clap::Args)]
-struct Connection {
-    /// Folder of a local cluster (./x up), whose addresses and certificates are used unless others are given.
-    #[arg(long, default_value = ".trireme", env = "TRIREME_DIR")]
-    dir: PathBuf,
-    /// API address of a master, `host:port`; several may be given.
-    #[arg(long = "master", value_name = "HOST:PORT", env = "TRIREME_MASTERS", value_delimiter = ',')]
-    masters: Vec<String>,
-    /// The cluster's CA certificate.
-    #[arg(long)]
-    ca: Option<PathBuf>,
-    /// An administrator's certificate and key, without `.crt` and `.key`.
-    #[arg(long, value_name = "STEM")]
-    identity: Option<PathBuf>,
-}
-
-impl Connection {
-    fn client(&self) -> Result<Client> {
-        if self.masters.is_empty() && !self.dir.exists() && Path::new(INSTALLED).exists() {
-            return Ok(Client::new(&access::read(fs::read(INSTALLED).context(INSTALLED)?)?)?);
-        }
-        let masters = if self.masters.is_empty() {
-            if !self.dir.join("cluster.json").exists() {
-                bail!("no cluster in {}: name one with --dir, or masters with --master", self.dir.display());
-            }
-            access::masters_of(&self.dir)?
-        } else {
-            self.masters.clone()
-        };
-        let ca = self.ca.clone().unwrap_or_else(|| self.dir.join("ca.crt"));
-        let identity = self.identity.clone().unwrap_or_else(|| self.dir.join("admin"));
-        let options = access::with_certificates(masters, &ca, &identity)?;
-        Client::new(&options).context("setting up the client")
-    }
 }
 
 /// Downloads to a temporary name, and renames the file when it is complete and checked.
@@ -90,7 +55,7 @@ pub(super) async fn run(args: Args, output: Output) -> Result<()> {
         Format::Etcd => v1::backup_request::Format::Etcd,
     };
     let request = v1::BackupRequest { format: format.into(), passphrase: passphrase.into(), history: args.history };
-    let client = args.connection.client()?;
+    let client = args.access.backup_client()?;
     let partial = PathBuf::from(format!("{}.partial", args.file.display()));
     let mut attempt = 1;
     let bytes = loop {
@@ -101,7 +66,7 @@ pub(super) async fn run(args: Args, output: Output) -> Result<()> {
         match received {
             Ok(bytes) => break bytes,
             Err(error) if attempt < ATTEMPTS => {
-                tracing::warn!("the backup broke off and begins again: {error:#}");
+                tracing::warn!("the backup was interrupted, retrying: {error:#}");
                 attempt += 1;
             }
             Err(error) => {
@@ -122,7 +87,7 @@ pub(super) async fn run(args: Args, output: Output) -> Result<()> {
     }
     say!("saved {}: {bytes} bytes, {} keys as of revision {}", args.file.display(), summary.keys, summary.revision);
     if summary.sealed > 0 && summary.keys_wrapped == Some(false) {
-        say!("{} of its values are encrypted: keep a copy of secrets.key where the backup is not", summary.sealed);
+        say!("{} of its values are encrypted: keep a copy of secrets.key separately from the backup", summary.sealed);
     }
     Ok(())
 }

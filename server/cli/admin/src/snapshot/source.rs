@@ -15,7 +15,7 @@ use crate::moment::Moment;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Source {
-    /// One backup, or where masters keep them: a file, a directory, or `s3://bucket/prefix`.
+    /// Backup file, or the masters' backup location: a directory or `s3://bucket/prefix`.
     pub(super) file: String,
     /// Restore an earlier state: 10m (ago), 14:05, 2026-03-01T14:05:00Z, or a revision. [default: the latest]
     #[arg(long, value_name = "MOMENT")]

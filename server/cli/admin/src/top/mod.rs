@@ -21,10 +21,10 @@ pub struct Args {
     /// Where the cluster is and who asks.
     #[command(flatten)]
     access: kubeconfig::KubeconfigArgs,
-    /// Print the cluster once, without colours, and end.
+    /// Print the status once, without colors, and exit.
     #[arg(long)]
     once: bool,
-    /// Between two refreshes: 1s, or milliseconds.
+    /// Refresh interval: 1s, or milliseconds.
     #[arg(long, default_value_t = 1000, value_name = "TIME", value_parser = refresh_ms)]
     every_ms: u64,
 }
@@ -32,7 +32,7 @@ pub struct Args {
 /// Each refresh asks every master, and nobody reads more than ten screens a second.
 fn refresh_ms(text: &str) -> Result<u64, String> {
     let ms = api_duration::flag::milliseconds(text)?;
-    if ms >= 100 { Ok(ms) } else { Err("at least 100ms is expected".to_owned()) }
+    if ms >= 100 { Ok(ms) } else { Err("must be at least 100ms".to_owned()) }
 }
 
 /// Nodes, and how many are ready.
@@ -53,7 +53,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             }
             return Ok(());
         }
-        let mut screen = Screen::open().context("no terminal to draw on; --once prints the cluster and ends")?;
+        let mut screen = Screen::open().context("a terminal is required; use --once to print the status and exit")?;
         let mut tick = tokio::time::interval(Duration::from_millis(args.every_ms));
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -74,8 +74,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
 }
 
 async fn fetch(client: &Client) -> Result<(ClusterReport, NodeCounts)> {
-    let seen = client.get(cluster::PATH).await.context("asking for the cluster")?;
-    let listed = client.get("/api/v1/nodes").await.context("asking for the nodes")?;
+    let seen = client.get(cluster::PATH).await.context("getting the cluster's status")?;
+    let listed = client.get("/api/v1/nodes").await.context("listing nodes")?;
     Ok((api_json::from_value(seen)?, count(&listed)))
 }
 

@@ -65,7 +65,7 @@ impl Screen {
         let mut frame = String::from("\x1b[H");
         let last = match &self.error {
             Some(what) => format!("\x1b[31mno master answers: {}\x1b[0m", cut(what, width.saturating_sub(20))),
-            None => "\x1b[2mq ends\x1b[0m".to_owned(),
+            None => "\x1b[2mpress q to quit\x1b[0m".to_owned(),
         };
         for line in self.shown.iter().take(height.saturating_sub(2)) {
             frame.push_str(&line.coloured(width));

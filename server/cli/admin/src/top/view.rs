@@ -81,6 +81,9 @@ const COLUMNS: [(&str, usize, bool); 14] = [
     ("ELECTED", 8, true),
 ];
 
+/// With these rows, the view of five masters fits a terminal of 24 lines.
+const CONTROLLER_ROWS_MAX: usize = 5;
+
 /// The whole screen.
 pub(super) fn lines(cluster: &ClusterReport, nodes: NodeCounts) -> Vec<Line> {
     let reports: Vec<&MasterReport> = cluster.members.iter().filter_map(|member| member.report.as_ref()).collect();
@@ -203,19 +206,23 @@ fn manager(leader: Option<&MasterReport>) -> Vec<Line> {
     let Some((leader, now)) = leader.and_then(|leader| Some((leader, leader.manager.as_ref()?))) else {
         return vec![Line::of("no manager runs", Style::Bad)];
     };
+    let mut busy: Vec<_> =
+        now.controllers.iter().filter(|queue| queue.failing > 0 || queue.ready + queue.in_flight > 0).collect();
+    busy.sort_by_key(|queue| std::cmp::Reverse((queue.failing, queue.ready + queue.in_flight)));
+    let counts = format!("   {} busy   {} idle", busy.len(), now.controllers.len() - busy.len());
     let tone = if now.pods_unschedulable > 0 { Style::Bad } else { Style::Plain };
     let mut lines = vec![
         Line::of(format!("scheduler   {} bound   {} to place   ", now.bound, now.pods_active), Style::Plain)
             .and(format!("{} backing off   {} fit nowhere", now.pods_backoff, now.pods_unschedulable), tone),
-        Line::of(format!("controllers at {}, epoch {}", leader.name, now.epoch), Style::Plain),
-        Line::of(format!("  {:<32}{:>9}{:>11}{:>9}", "CONTROLLER", "WAITING", "IN FLIGHT", "FAILING"), Style::Faint),
+        Line::of(format!("controllers at {}, epoch {}{counts}", leader.name, now.epoch), Style::Plain),
     ];
-    // There are more controllers than lines on a screen.
-    let mut queues: Vec<_> = now.controllers.iter().collect();
-    queues.sort_by_key(|queue| std::cmp::Reverse((queue.failing, queue.ready + queue.in_flight)));
-    for queue in queues {
+    if !busy.is_empty() {
+        let titles = format!("  {:<48}{:>9}{:>11}{:>9}", "CONTROLLER", "WAITING", "IN FLIGHT", "FAILING");
+        lines.push(Line::of(titles, Style::Faint));
+    }
+    for queue in busy.iter().take(CONTROLLER_ROWS_MAX) {
         let tone = if queue.failing > 0 { Style::Bad } else { Style::Plain };
-        let text = format!("  {:<32}{:>9}{:>11}{:>9}", queue.name, queue.ready, queue.in_flight, queue.failing);
+        let text = format!("  {:<48}{:>9}{:>11}{:>9}", queue.name, queue.ready, queue.in_flight, queue.failing);
         lines.push(Line::of(text, tone));
     }
     lines
@@ -283,6 +290,16 @@ mod tests {
         check(&["7 fit nowhere"]);
         check(&["backups", "last at 2026-11-27T23:53:21Z, 3 kept in s3://b/", "failing: AccessDenied"]);
         check(&["deployment-controller", "2"]);
+    }
+
+    #[test]
+    fn only_the_busiest_controllers_are_listed() {
+        let queues = (0..60).map(|ready| QueueReport { name: format!("c{ready}"), ready, ..QueueReport::default() });
+        let manager = ManagerReport { controllers: queues.collect(), ..ManagerReport::default() };
+        let screen = screen(vec![member(1, Some(MasterReport { leads: true, manager: Some(manager), ..report(1) }))]);
+        assert!(screen.contains("59 busy   1 idle"), "{screen}");
+        let listed: Vec<_> = screen.lines().filter_map(|line| line.strip_prefix("  c")?.split(' ').next()).collect();
+        assert_eq!(listed, ["59", "58", "57", "56", "55"]);
     }
 
     #[test]

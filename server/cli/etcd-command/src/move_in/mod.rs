@@ -47,6 +47,6 @@ pub(crate) fn create_store(
     Identity { cluster: cluster.clone(), member, birth }.write(&partial)?;
     fs::rename(&partial, config.store_dir())?;
     File::open(&config.data_dir)?.sync_all()?;
-    tracing::info!(revision = state.scalars.revision, replayed_entries = data.tail.len(), "moved etcd's data in");
+    tracing::info!(revision = state.scalars.revision, replayed_entries = data.tail.len(), "imported etcd's data");
     Ok(cluster)
 }

@@ -76,7 +76,7 @@ pub(crate) async fn create(options: &Options, dir: &Path, port: u16) -> Result<(
     contents.scalars.revision = report.revision;
     contents.versions.sort_by_key(|(at, _)| *at);
     contents.bump_revisions(RevisionBump::default())?;
-    let making = || format!("making {}", dir.display());
+    let making = || format!("creating {}", dir.display());
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir.join("tls")).with_context(making)?;
     // A directory that exists, as a temporary one does, may be open to other users.
     std::fs::set_permissions(dir, PermissionsExt::from_mode(0o700)).with_context(making)?;

@@ -232,7 +232,7 @@ impl Reader<'_, '_> {
         let (mut pauses, mut postponements) = (PAUSES.into_iter(), 0..POSTPONEMENTS_MAX);
         loop {
             let answer =
-                tokio::time::timeout(ANSWER_LIMIT, self.client.get(path)).await.context("no answer in time")?;
+                tokio::time::timeout(ANSWER_LIMIT, self.client.get(path)).await.context("the request timed out")?;
             if let Ok(response) = &answer
                 && matches!(response.status().as_u16(), 429 | 500..)
                 && let Some(seconds) =
@@ -245,7 +245,10 @@ impl Reader<'_, '_> {
             match (answer.map(|response| (response.status().as_u16(), response.into_body())), pauses.next()) {
                 (Err(_) | Ok((401 | 429 | 502 | 503, _)), Some(pause)) => tokio::time::sleep(pause).await,
                 (Ok((200, body)), _) => {
-                    return Ok((200, api_json::from_slice(&body).with_context(|| format!("{path} is no JSON"))?));
+                    return Ok((
+                        200,
+                        api_json::from_slice(&body).with_context(|| format!("{path} did not return JSON"))?,
+                    ));
                 }
                 (Ok((code, body)), _) => return Ok((code, api_json::from_slice(&body).unwrap_or_default())),
                 (Err(error), None) => return Err(error),

@@ -33,7 +33,7 @@ impl Keys {
     }
 
     fn parse(config: &Value) -> Result<Self> {
-        ensure!(text(config, "kind") == "EncryptionConfiguration", "this is no EncryptionConfiguration");
+        ensure!(text(config, "kind") == "EncryptionConfiguration", "not an EncryptionConfiguration");
         let mut keys = Vec::new();
         for provider in items(config, "resources").iter().flat_map(|resources| items(resources, "providers")) {
             for (name, open) in PROVIDERS {
@@ -81,7 +81,7 @@ impl Keys {
                 )
             }
             (provider, name) => {
-                bail!("it is encrypted with the {provider} key {name}, and no key of the configuration opens it")
+                bail!("it is encrypted with the {provider} key {name}, and no key in the configuration decrypts it")
             }
         }
     }
@@ -149,7 +149,7 @@ mod tests {
         for (provider, _) in PROVIDERS {
             for length in 0..70 {
                 let value = format!("k8s:enc:{provider}:v1:k:{}", "x".repeat(length));
-                assert!(why(&keys, &value).ends_with("no key of the configuration opens it"), "{value}");
+                assert!(why(&keys, &value).ends_with("no key in the configuration decrypts it"), "{value}");
             }
         }
         assert!(why(&keys, "k8s:enc:kms:v2:vault:x").contains("the KMS plugin vault"));

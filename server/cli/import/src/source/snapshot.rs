@@ -34,7 +34,7 @@ pub(super) fn read(path: &Path, keys: &Keys, importer: &mut Importer<'_>) -> Res
     let (file, mut first) = (File::open(path)?, [0; 64]);
     ensure!(
         file.read_at(0, &mut first).is_ok() && is_snapshot(&first),
-        "this is no snapshot of etcd: take one with `etcdctl snapshot save`"
+        "not an etcd snapshot: create one with `etcdctl snapshot save`"
     );
     let snapshot = LiveKeys::open(&file, file.metadata()?.len())?;
     (importer.expected, importer.report.revision) = (snapshot.count(), snapshot.revision());
@@ -54,13 +54,13 @@ pub(super) fn read(path: &Path, keys: &Keys, importer: &mut Importer<'_>) -> Res
             match decode(&value) {
                 Ok(object) if !text(&object, "kind").is_empty() => return importer.add(object, at.revision),
                 Err(Undecoded::Kind(api_version, kind)) => importer.unknown_kind(&api_version, &kind, &key),
-                _ => importer.report.error("values that are no objects are left out", &key),
+                _ => importer.report.error("values that are not objects are left out", &key),
             }
             Ok::<_, anyhow::Error>(())
         })?;
     }
     (importer.report.objects > 0).then_some(()).ok_or_else(|| {
-        anyhow!("it holds no objects under /registry/. The etcd of another program moves by `trireme snapshot restore` and --store-only")
+        anyhow!("it holds no objects under /registry/. For another program's etcd, use `trireme snapshot restore` and --store-only")
     })
 }
 

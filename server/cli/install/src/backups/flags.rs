@@ -2,11 +2,11 @@
 
 #[derive(Debug, clap::Args)]
 pub struct RestoreArgs {
-    /// Bring a lost cluster back on this machine, with its CA, Secrets and settings: a directory, a file, or `s3://bucket/prefix`.
+    /// Restore a lost cluster with its CA, Secrets and settings from a directory, a file, or `s3://bucket/prefix`.
     #[arg(long = "restore", value_name = "BACKUPS",
           conflicts_with_all = ["join", "replacing", "cluster_cidr", "service_cluster_ip_range"])]
     pub(super) source: Option<String>,
-    /// With --restore: what `trireme snapshot recovery-key` printed, or the cluster's secrets.key. [default: this machine's keys]
+    /// With --restore: output of `trireme snapshot recovery-key`, or the cluster's secrets.key. [default: this machine's keys]
     #[arg(long, value_name = "FILE", requires = "source")]
     pub(super) recovery_key: Option<String>,
     /// With --restore: an earlier state, as 10m (ago), 14:05, 2026-03-01T14:05:00Z, or a revision. [default: the latest]

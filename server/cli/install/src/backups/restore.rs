@@ -50,7 +50,7 @@ pub fn stage(args: &mut Args) -> Result<Option<StagedCluster>> {
     let is_placed = cluster.is_some() && cluster == unfinished;
     let is_configured = Path::new(SERVER_SETTINGS).exists();
     if is_placed && is_configured {
-        say!("The backup is in place; its installation goes on.");
+        say!("The backup is in place; continuing the installation.");
         return Ok(None);
     }
     let source = args.restore.source.clone().context("a restore was interrupted: run its command again")?;

@@ -8,8 +8,10 @@ mod rejoin;
 mod settings_file;
 
 use std::fs;
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use trireme_agent::join::is_local;
@@ -18,13 +20,16 @@ use trireme_pki::renewal::add_names;
 use trireme_process::config_errors::ConfigErrors;
 
 use crate::args::{Args, JoinToken};
-use crate::layout::{Installation, NODE_SETTINGS, RECORD, SERVER_SETTINGS, Settings};
+use crate::layout::{Installation, NODE_SETTINGS, PEER_PORT, RECORD, SERVER_SETTINGS, Settings};
 use crate::steps::Steps;
 use crate::{preflight, settings, units};
 
 /// With another value the master or the node would start without its data, or beside its running containers.
 const PERMANENT: [&str; 7] =
     ["cgroup-driver", "cgroup-root", "container-runtime-endpoint", "data-dir", "pod-logs-dir", "replica", "root-dir"];
+
+/// An address that was given up stays silent. A distant machine answers within this, even if two packets are lost.
+const CONNECT_LIMIT: Duration = Duration::from_secs(4);
 
 /// Each unit, and its settings.
 const FILES: [(&str, &str); 2] = [(units::MASTER, SERVER_SETTINGS), (units::NODE, NODE_SETTINGS)];
@@ -96,6 +101,7 @@ fn with_flags(args: &Args, earlier: &Installation) -> Result<Installation> {
         let is_own = is_local(next.address) && !next.address.is_unspecified();
         let is_virtual = earlier.shared.virtual_address.is_some_and(|address| next.address == address);
         ensure!(is_own && !is_virtual, "--address {} is not this machine's", next.address);
+        refuse_clone(earlier)?;
     } else if earlier.is_node && earlier.kubelet_kubeconfig.is_none() {
         ensure!(
             is_local(next.address),
@@ -132,8 +138,24 @@ fn with_flags(args: &Args, earlier: &Installation) -> Result<Installation> {
     Ok(next)
 }
 
+/// A copy of a running machine's disk has its certificates, and with a new address would take over its pods and its vote.
+fn refuse_clone(earlier: &Installation) -> Result<()> {
+    let port = if earlier.is_master { PEER_PORT } else { preflight::KUBELET_PORT };
+    let old = SocketAddr::new(earlier.address, port);
+    ensure!(
+        is_local(earlier.address) || TcpStream::connect_timeout(&old, CONNECT_LIMIT).is_err(),
+        "another machine answers at {old}, so this one may be a clone of {}, which must not run twice. \
+         If it is not a clone, stop Trireme's units on that machine while you repeat this command",
+        earlier.name
+    );
+    Ok(())
+}
+
 fn check_changeable(key: &str, installation: &Installation) -> Result<()> {
-    ensure!(!settings::FIXED.contains(&key), "the setting {key} follows from the other flags of `trireme install`");
+    ensure!(
+        !settings::FIXED.contains(&key),
+        "the setting {key} is derived from other flags of `trireme install`, and cannot be set"
+    );
     // A node that has never served has no containers, and a wrong runtime may be the reason.
     let is_in_use = installation.is_complete || key.ends_with("-dir");
     ensure!(

@@ -55,18 +55,22 @@ pub fn is_unfinished() -> bool {
 pub async fn run(args: &mut Args) -> Result<()> {
     ensure!(rustix::process::geteuid().is_root(), "run this as root");
     // A second run would take the first for one that was cut short.
-    let lock = fs::File::open(KUBERNETES).with_context(|| format!("{KUBERNETES}: this is no machine of kubeadm"))?;
+    let lock =
+        fs::File::open(KUBERNETES).with_context(|| format!("{KUBERNETES}: this machine was not set up by kubeadm"))?;
     lock.try_lock().context("another take-over is running")?;
     let steps = Steps::new(args.dry_run);
     if Path::new(participant::UNFINISHED).exists() {
-        ensure!(!args.dry_run, "a take-over was cut short here: without --dry-run, this command finishes or undoes it");
+        ensure!(
+            !args.dry_run,
+            "a take-over was interrupted here: without --dry-run, this command finishes or undoes it"
+        );
         return Participant::read()?.run(&steps, args, None, interruption()?).await;
     }
     if is_unfinished() {
         if Path::new(SERVER_SETTINGS).exists() {
             return finish(&steps, args).await;
         }
-        say!("An earlier take-over was cut short, and is undone.");
+        say!("An earlier take-over was interrupted, and is undone.");
         let transaction = unfinished()?.transaction;
         undo(&steps, fs::read(BINARY).ok())?;
         release_participants(&steps, args, transaction.as_deref()).await?;
@@ -231,7 +235,7 @@ fn prepare(steps: &Steps, plan: &Plan) -> Result<()> {
 /// Makes a data directory of etcd's present state, within `work`. `saved` runs as soon as etcd is no longer needed.
 async fn copy_store(args: &Args, plan: &Plan, work: &Path, saved: impl FnOnce() -> Result<()>) -> Result<PathBuf> {
     let (snapshot, backup, data) = (work.join("snapshot"), work.join("backup"), work.join("data"));
-    fs::create_dir(work).with_context(|| format!("making {}", work.display()))?;
+    fs::create_dir(work).with_context(|| format!("creating {}", work.display()))?;
     plan.etcd.save(&snapshot).await?;
     saved()?;
     let keys = Path::new(TLS).join("secrets.key");
@@ -269,7 +273,7 @@ async fn start(args: &Args, installation: &Installation, port: Option<TcpListene
 /// What is left when the master serves.
 async fn finish(steps: &Steps, args: &Args) -> Result<()> {
     let mut installation = Installation::read()?.context("the record of the installation is missing")?;
-    let advice = "the cluster has moved in, and is not moved back; run this command again to finish";
+    let advice = "the cluster was migrated, and will not be rolled back; run this command again to finish";
     if !steps.is_dry_run {
         // An error: `master::install` starts the unit again, and reports it.
         let _ = output(&["systemctl", "start", units::MASTER]);
@@ -287,13 +291,13 @@ async fn finish(steps: &Steps, args: &Args) -> Result<()> {
     installation.is_complete = true;
     steps.save(&installation)?;
     fs::remove_file(UNFINISHED)?;
-    say!("\nTrireme serves at {api}. Kubeconfigs and tokens stay good, and the old manifests are in {PARKED}.");
+    say!("\nTrireme serves at {api}. Kubeconfigs and tokens stay valid, and the old manifests are in {PARKED}.");
     say!("Keep what `trireme snapshot recovery-key` prints on another machine.");
     if inheritance.transaction.is_some() {
         say!("The other control-plane machines join as masters. `trireme cluster status` shows who votes.");
         return Ok(());
     }
-    say!("Within an hour, on two more machines, one command each makes three masters:\n");
+    say!("For three masters, run one of these on each of two more machines within an hour:\n");
     let cluster = master::cluster_client(access)?;
     for _ in 0..2 {
         let request = api_client::v1::CreateTokenRequest { ttl_s: master::TOKEN_TTL_S, ..Default::default() };

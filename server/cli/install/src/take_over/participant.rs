@@ -64,13 +64,12 @@ impl Participant {
             () = interrupted => Err(anyhow!("interrupted")),
         };
         let Err(error) = followed else {
-            let advice = "the cluster has moved in; run this command again to make this machine a master";
+            let advice = "the cluster was migrated; run this command again to make this machine a master";
             return Box::pin(self.join(steps, args, access)).await.context(advice);
         };
         if let Err(why) = transaction::abort(&etcd, &self.transaction, false).await {
             bail!(
-                "{error:#}\n{why:#}, so what is in {PARKED} stays stopped.\nRun this command again, first on {} if it was cut \
-                 short there.",
+                "{error:#}\n{why:#}, so the pods in {PARKED} stay stopped.\nRun this command again, first on {} if it was interrupted there.",
                 self.installation.join.concat()
             );
         }

@@ -76,7 +76,8 @@ pub async fn check(args: &Args) -> Result<Plan> {
     let mut errors = ConfigErrors::default();
     let api_server = StaticPod::read("kube-apiserver")?;
     let controllers = [StaticPod::read("kube-controller-manager")?, StaticPod::read("kube-scheduler")?];
-    let etcd_pod = StaticPod::read("etcd").context("an external etcd is not taken over, for others may write to it")?;
+    let etcd_pod =
+        StaticPod::read("etcd").context("an external etcd is not taken over, because other clients may write to it")?;
     for pod in [&api_server, &etcd_pod].into_iter().filter(|pod| pod.processes().is_empty()) {
         errors.push(format!("{} does not run as its manifest says", pod.name));
     }
@@ -131,7 +132,10 @@ fn authority(api_server: &StaticPod) -> Result<CertifiedKey> {
     key_formats::key_pair(&pair.key_pem).context("the CA's key")?;
     let (_, issuer) = renewal::names_and_issuer(&api_server.file("tls-cert-file")?)?;
     let is_own = issuer == CertificateInfo::read("", &pair.cert_pem)?.subject;
-    ensure!(is_own, "the API's certificate is of {issuer}, not of the cluster's CA: clients would refuse Trireme's");
+    ensure!(
+        is_own,
+        "the API's certificate was issued by {issuer}, not by the cluster's CA: clients would refuse Trireme's"
+    );
     Ok(pair)
 }
 
@@ -194,7 +198,7 @@ fn installation(
 
 fn check_installation(args: &Args, installation: &Installation, errors: &mut ConfigErrors) {
     for (key, _) in args.server_settings.iter().filter(|(key, _)| settings::FIXED.contains(&key.as_str())) {
-        errors.push(format!("the setting {key} follows from the old control plane"));
+        errors.push(format!("the setting {key} is taken from the old control plane, and cannot be set"));
     }
     let checked = preflight::check_settings("server", &settings::of_master(installation, "new"), errors);
     errors.collect(checked);
@@ -252,8 +256,7 @@ async fn check_store(args: &Args, etcd: &Etcd, api_server: &StaticPod) -> Result
         report.flags.clear();
         say!("{report}");
         if report.has_errors() && !args.ignore_findings {
-            errors
-                .push("some objects would not work here, as listed above: --ignore-findings goes on in spite of them");
+            errors.push("some objects would not work here, as listed above: --ignore-findings continues anyway");
         }
     }
     errors.into_result()

@@ -66,7 +66,10 @@ impl StaticPod {
             let rest = Path::new(path).strip_prefix(inside).ok()?;
             Some((inside.as_os_str().len(), outside.components().chain(rest.components()).collect()))
         });
-        mounts.max().map(|(_, path)| path).with_context(|| format!("{path} of {} is on no hostPath volume", self.name))
+        mounts
+            .max()
+            .map(|(_, path)| path)
+            .with_context(|| format!("{path} of {} is not on a hostPath volume", self.name))
     }
 
     /// The machine's path of the file that a flag names.

@@ -22,7 +22,7 @@ use crate::steps::wait_until;
 /// Outside `/registry/`, so kube-apiserver does not see it. An import leaves it out.
 const KEY: &str = "/trireme/take-over";
 /// What a machine learns when the transaction is gone.
-pub const ABORTED: &str = "the take-over was given up on another machine, whose output says why";
+pub const ABORTED: &str = "the take-over was aborted on another machine, whose output says why";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
@@ -94,7 +94,7 @@ fn entered(state: Option<Transaction>, machine: Machine, id: &str) -> Result<Tra
     differing.dedup();
     ensure!(
         differing.is_empty(),
-        "all masters get the settings of {address}, and here differ: {}",
+        "all masters get the settings of {address}, but here these differ: {}",
         differing.join(", ")
     );
     found.participants.retain(|other| other.address != machine.address);

@@ -61,7 +61,7 @@ fn take(path: &str, bytes_max: u64) -> Result<Vec<u8>> {
     let file = OpenOptions::new().read(true).custom_flags(flags).open(path);
     let _ = fs::remove_file(path);
     let (file, mut content) = (file.with_context(|| path.to_owned())?, Vec::new());
-    ensure!(file.metadata()?.is_file(), "{path} is no file");
+    ensure!(file.metadata()?.is_file(), "{path} is not a regular file");
     file.take(bytes_max).read_to_end(&mut content)?;
     Ok(content)
 }
@@ -73,7 +73,7 @@ fn in_lib(name: &str) -> String {
 /// Checks the binary and puts it in place. The bytes that are checked are the bytes that are written.
 fn stage(steps: &Steps, order: &Order) -> Result<()> {
     let binary = take(trireme_upgrade::BINARY, BINARY_BYTES_MAX)?;
-    ensure!(digest(&binary[..])? == order.digest, "the binary that has arrived is not the one in the order");
+    ensure!(digest(&binary[..])? == order.digest, "the received binary does not match the upgrade request");
     // Beside the binary, for it is renamed.
     let candidate = format!("{BINARY}.new");
     steps.write(Path::new(&candidate), &binary, 0o755)?;
@@ -116,7 +116,7 @@ async fn switch(installation: &Installation, order: &Order, record: &dyn Fn(Phas
     };
     wait_until(Duration::from_secs(order.timeout_s), is_confirmed).await?;
     match started.into_iter().find(|(unit, pid)| pid == "0" || *pid != units::main_pid(unit)) {
-        Some((unit, _)) => Err(units::with_log(unit, &anyhow!("it has ended since its start"))),
+        Some((unit, _)) => Err(units::with_log(unit, &anyhow!("it exited after starting"))),
         None => Ok(()),
     }
 }

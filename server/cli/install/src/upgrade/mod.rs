@@ -16,19 +16,19 @@ use crate::layout::{Installation, UPGRADE_KEY};
 /// `trireme upgrade`
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The new binary; one for each architecture of the cluster's machines.
+    /// New binary, one per architecture in the cluster.
     #[arg(value_name = "FILE", required_unless_present = "apply")]
     files: Vec<PathBuf>,
-    /// The private key that admits binaries. `trireme install` has made it on the first master.
+    /// Private key that authorizes upgrades. `trireme install` creates it on the first master.
     #[arg(long, value_name = "FILE", default_value = UPGRADE_KEY)]
     key: PathBuf,
-    /// How long a master or a node may take until it serves again.
+    /// How long to wait for each machine to become ready.
     #[arg(long, value_name = "TIME", default_value = "3m", value_parser = api_duration::flag::period)]
     timeout: Duration,
     /// Check the cluster and print the steps, but change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Carry out the order in this machine's inbox, as trireme-upgrade.service does.
+    /// Apply this machine's pending upgrade. Used by trireme-upgrade.service.
     #[arg(long, hide = true, conflicts_with_all = ["files", "dry_run"])]
     apply: bool,
 }

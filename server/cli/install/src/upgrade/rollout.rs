@@ -198,7 +198,7 @@ impl Rollout {
     /// `None` for a machine that runs its binary, and will keep it.
     async fn check(&self, name: &str, inbox: Inbox, node: Option<Inbox>) -> Result<Option<Machine<'_>>> {
         let status = inbox.status().await.map_err(|error| match error.downcast_ref().map(api_kube::Error::code) {
-            Some(404) => anyhow!("it takes no upgrades: run `trireme install` of the new binary on it"),
+            Some(404) => anyhow!("it does not accept upgrades: run the new binary's `trireme install` on it"),
             _ => error,
         })?;
         let binary = self.binaries.iter().find(|binary| binary.architecture == status.architecture);
@@ -279,7 +279,7 @@ impl Rollout {
                         }
                     }
                     None => {
-                        last = anyhow!("it has not taken the order");
+                        last = anyhow!("it has not accepted the upgrade request");
                         // The machine takes it when the open order has ended.
                         if machine.has_open_order {
                             limit = self.timeout.saturating_mul(TIMEOUTS_PER_MACHINE);
@@ -287,7 +287,7 @@ impl Rollout {
                         if let Some((open, Phase::AwaitingConfirmation)) = &status.state.latest
                             && let Err(error) = self.confirm(machine, &status, open).await
                         {
-                            last = error.context("an earlier upgrade is still open");
+                            last = error.context("an earlier upgrade is still in progress");
                         }
                     }
                 },

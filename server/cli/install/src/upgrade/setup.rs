@@ -30,7 +30,7 @@ pub async fn set_up(steps: &Steps, installation: &Installation) -> Result<()> {
     // Once for each cluster: afterwards the file is the administrator's, and nothing from the cluster changes it.
     if (has_moved || !installation.is_complete)
         && !Path::new(TRUSTED_KEYS).exists()
-        && steps.begin("choose the keys that admit upgrades")
+        && steps.begin("choose the keys that authorize upgrades")
     {
         match trusted_keys(steps, installation).await? {
             keys if keys.is_empty() => {
@@ -78,6 +78,6 @@ async fn trusted_keys(steps: &Steps, installation: &Installation) -> Result<Stri
         Ok(keys) => Ok(api_json::from_value(keys)?),
         // A master of an earlier build.
         Err(error) if matches!(error.code(), 403 | 404) => Ok(String::new()),
-        Err(error) => Err(error).context("reading the keys that admit upgrades"),
+        Err(error) => Err(error).context("reading the keys that authorize upgrades"),
     }
 }

@@ -8,13 +8,13 @@ use api_rest::HistoryOptions;
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "history")]
 pub(crate) struct Args {
-    /// How long the past of objects is kept; 0s keeps none, and drops what there is. The same on every master.
+    /// How long to keep the history of objects; 0s disables and deletes it. Must match on all masters.
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = api_duration::flag::duration, env = "TRIREME_HISTORY_KEEP")]
     history_keep: Duration,
-    /// Bytes of past versions, before compression, beyond which the oldest are dropped. The same on every master.
+    /// Maximum uncompressed size of the history. The oldest changes are dropped first. Must match on all masters.
     #[arg(long, default_value_t = HistoryOptions::default().budget_bytes, env = "TRIREME_HISTORY_BYTES")]
     history_bytes: u64,
-    /// Resources without history beside Leases, as in `events,endpointslices.discovery.k8s.io`. The same on every master.
+    /// Resources to exclude in addition to Leases: `events,endpointslices.discovery.k8s.io`. Must match on all masters.
     #[arg(long, value_name = "RESOURCES", value_delimiter = ',', value_parser = resource, env = "TRIREME_HISTORY_EXCLUDE")]
     history_exclude: Vec<String>,
 }

@@ -20,90 +20,107 @@ pub struct Args {
     /// This master's name.
     #[arg(long, env = "TRIREME_NAME")]
     pub(super) name: String,
-    /// Names the cluster; the same on all first masters.
+    /// Cluster ID. Must match on all initial masters.
     #[arg(long, env = "TRIREME_CLUSTER_ID", required_unless_present = "join")]
+    #[arg(help_heading = "Membership")]
     pub(super) cluster_id: Option<String>,
-    /// Log, state and snapshots.
+    /// Directory for the log, state and snapshots.
     #[arg(long, env = "TRIREME_DATA_DIR")]
     pub(super) data_dir: PathBuf,
-    /// Holds ca.crt, apiserver.crt/.key, peer.crt/.key and secrets.key, and ca.key where this master is to take others in.
-    /// sa.key and front-proxy-ca.crt/.key, where they exist, sign tokens and the certificate for aggregated APIs.
+    /// Directory with ca.crt, apiserver.crt/.key, peer.crt/.key and secrets.key. Optional: ca.key to sign certificates of
+    /// joining machines, sa.key to sign tokens, front-proxy-ca.crt/.key for aggregated APIs.
     #[arg(long, env = "TRIREME_TLS_DIR")]
     pub(super) tls_dir: PathBuf,
-    /// Where this master records the other members, so that it rejoins them if it loses --data-dir. By default --tls-dir.
+    /// Directory for the member list, used to rejoin after losing --data-dir. [default: --tls-dir]
     #[arg(long, value_name = "DIRECTORY", env = "TRIREME_MEMBER_LIST_DIR")]
+    #[arg(help_heading = "Membership")]
     pub(super) member_list_dir: Option<PathBuf>,
-    /// Address of the API.
+    /// Listen address of the API.
     #[arg(long, default_value = "127.0.0.1:6443", env = "TRIREME_API_LISTEN")]
+    #[arg(help_heading = "Listeners")]
     pub(super) api_listen: SocketAddr,
-    /// Address for the other masters.
+    /// Listen address for other masters.
     #[arg(long, default_value = "127.0.0.1:2380", env = "TRIREME_PEER_LISTEN")]
+    #[arg(help_heading = "Listeners")]
     pub(super) peer_listen: SocketAddr,
-    /// Where clients of etcd's API connect to: `https://<address>:<port>`, with a client certificate in system:masters; a
-    /// store alone may also listen in plain text, `http://<address>:<port>`.
-    #[arg(long, env = "TRIREME_ETCD_LISTEN")]
+    /// Listen URL of etcd's API: `https://<address>:<port>`, for client certificates in system:masters. --store-only also
+    /// allows `http://`.
+    #[arg(long, env = "TRIREME_ETCD_LISTEN", help_heading = "Listeners")]
     pub(super) etcd_listen: Option<String>,
-    /// Serve the store alone: etcd's API over an empty keyspace, without Kubernetes' API and its controllers.
+    /// Serve only etcd's API, without Kubernetes.
     #[arg(long, env = "TRIREME_STORE_ONLY", requires = "etcd_listen")]
+    #[arg(help_heading = "Listeners")]
     pub(super) store_only: bool,
-    /// Bytes of log beyond the latest snapshot that make the next one.
+    /// Log growth in bytes that triggers a snapshot.
     #[arg(long, default_value_t = Limits::default().snapshot_log_bytes, env = "TRIREME_SNAPSHOT_LOG_BYTES")]
+    #[arg(help_heading = "Storage")]
     pub(super) snapshot_log_bytes: u64,
-    /// Bytes of room on the disk of --data-dir below which writes are refused.
+    /// Refuse writes when the disk of --data-dir has fewer free bytes than this.
     #[arg(long, default_value_t = Limits::default().reserve_bytes, env = "TRIREME_DISK_RESERVE")]
+    #[arg(help_heading = "Storage")]
     pub(super) disk_reserve: u64,
-    /// Size of the store at which writes that grow it are refused, in bytes or as in 512Mi or 8Gi. By default about 40% of the
-    /// smallest voter's memory. The same on every master.
+    /// Store size at which writes that grow it are refused: bytes, 512Mi or 8Gi. Must match on all masters. [default: about 40%
+    /// of the smallest voter's memory]
     #[arg(long, value_name = "SIZE", value_parser = budget_bytes, env = "TRIREME_MEMORY_BUDGET")]
+    #[arg(help_heading = "Storage")]
     pub(super) memory_budget: Option<u64>,
-    /// Bytes of log kept below the latest snapshot, for members that lag a little; others get the snapshot.
+    /// Bytes of log to keep before the latest snapshot, for lagging members.
     #[arg(long, default_value_t = Limits::default().keep_log_bytes, env = "TRIREME_KEEP_LOG_BYTES")]
+    #[arg(help_heading = "Storage")]
     pub(super) keep_log_bytes: u64,
-    /// Between two passes of the scrub, which reads and checks what lies in --data-dir: 6h, or seconds; 0 turns it off.
+    /// Interval between integrity checks of --data-dir: 6h, or seconds; 0 disables them.
     #[arg(long, value_name = "TIME", default_value_t = Scrub::default().every.as_secs(), value_parser = api_duration::flag::seconds::<u64>,
-           env = "TRIREME_SCRUB_EVERY")]
+           env = "TRIREME_SCRUB_EVERY", help_heading = "Storage")]
     pub(super) scrub_every: u64,
-    /// Bytes a second that the scrub reads; 0 turns it off.
+    /// Bytes per second that integrity checks read; 0 disables them.
     #[arg(long, default_value_t = Scrub::default().bytes_per_second, env = "TRIREME_SCRUB_RATE")]
+    #[arg(help_heading = "Storage")]
     pub(super) scrub_rate: u64,
-    /// Interval between the leader's heartbeats: 80ms, or milliseconds. Use the same value on all masters.
+    /// Interval between the leader's heartbeats: 80ms, or milliseconds. Must match on all masters.
     #[arg(long, value_name = "TIME", default_value_t = raft_node::Timing::default().heartbeat.as_millis() as u64,
            value_parser = api_duration::flag::milliseconds::<u64>, env = "TRIREME_HEARTBEAT_INTERVAL")]
+    #[arg(help_heading = "Elections")]
     pub(super) heartbeat_interval: u64,
     /// How long a leader may be silent before an election: 1s, or milliseconds. By default it follows the measured round trips.
     #[arg(long, value_name = "TIME", value_parser = api_duration::flag::milliseconds::<u64>, env = "TRIREME_ELECTION_TIMEOUT")]
+    #[arg(help_heading = "Elections")]
     pub(super) election_timeout: Option<u64>,
     /// Leadership moves to the healthy master with the highest priority.
     #[arg(long, value_name = "NUMBER", default_value_t = raft_node::Timing::default().leader_priority, env = "TRIREME_LEADER_PRIORITY")]
+    #[arg(help_heading = "Elections")]
     pub(super) leader_priority: u32,
-    /// A first member, `<id>=<name>,<peer address>,<api address>[,<etcd url>]`; once for each, the same on all.
+    /// Initial member: `<id>=<name>,<peer address>,<api address>[,<etcd url>]`. Repeatable; must match on all masters.
     #[arg(long = "member", required_unless_present = "join", env = "TRIREME_MEMBERS", value_delimiter = ';')]
+    #[arg(help_heading = "Membership")]
     pub(super) members: Vec<FirstMember>,
-    /// API address of a master of the cluster to join; once for each that is known. Once joined, it is not asked again.
+    /// API address of a master of the cluster to join. Repeatable. Unused after joining.
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "members")]
+    #[arg(help_heading = "Membership")]
     pub(super) join: Vec<String>,
-    /// Peer address of another master; once for each. Needed when this one cannot find the others: all of them have moved, and it
-    /// has no --member that says where to.
+    /// Peer address of another master. Repeatable. Needed if all others have moved to addresses that --member lacks.
     #[arg(long = "peer", value_name = "HOST:PORT", env = "TRIREME_PEER", value_delimiter = ',')]
+    #[arg(help_heading = "Membership")]
     pub(super) peers: Vec<String>,
-    /// What `trireme cluster add` printed; needed unless --tls-dir holds a master's certificate.
+    /// Join token from `trireme cluster add`. Required unless --tls-dir has a master's certificate.
     #[arg(long, env = "TRIREME_TOKEN", hide_env_values = true)]
+    #[arg(help_heading = "Membership")]
     pub(super) token: Option<trireme_join::Token>,
-    /// Join as a read replica: serve everything, never vote.
-    #[arg(long, requires = "join")]
+    /// Join as a read replica, which serves all requests but never votes.
+    #[arg(long, requires = "join", help_heading = "Membership")]
     pub(super) replica: bool,
-    /// host:port by which clients reach the API, when it is not --api-listen.
-    #[arg(long, value_name = "HOST:PORT")]
+    /// Address at which clients reach the API. [default: --api-listen]
+    #[arg(long, value_name = "HOST:PORT", help_heading = "Listeners")]
     pub(super) advertise_api: Option<String>,
-    /// host:port by which the other masters reach this one, when it is not --peer-listen.
-    #[arg(long, value_name = "HOST:PORT")]
+    /// Address at which other masters reach this one. [default: --peer-listen]
+    #[arg(long, value_name = "HOST:PORT", help_heading = "Listeners")]
     pub(super) advertise_peer: Option<String>,
-    /// Work as a build of this level does: to be set on one master before masters are replaced by an older build.
+    /// Highest feature level to use. Lower it on one master before a downgrade.
     #[arg(long, env = "TRIREME_LEVEL", default_value_t = FEATURE_LEVEL,
           value_parser = clap::value_parser!(u32).range(1..=i64::from(FEATURE_LEVEL)))]
+    #[arg(help_heading = "Membership")]
     pub(super) level: u32,
-    /// The controllers that the leader runs, by kube-controller-manager's names: `*` is all, `-NAME` leaves one out, and an empty
-    /// value is none. The same on every master.
+    /// Controllers to run, by kube-controller-manager's names: `*` for all, `-NAME` to disable one, empty for none. Must match
+    /// on all masters.
     #[arg(
         long,
         value_name = "NAMES",
@@ -112,32 +129,34 @@ pub struct Args {
         allow_hyphen_values = true,
         env = "TRIREME_CONTROLLERS"
     )]
+    #[arg(help_heading = "Controllers")]
     pub(super) controllers: Vec<server_manager::selection::Choice>,
-    /// Whether the leader runs the scheduler. The same on every master.
+    /// Run the scheduler. Must match on all masters.
     #[arg(long, action = clap::ArgAction::Set, default_value_t = true, value_name = "BOOL", env = "TRIREME_SCHEDULER")]
+    #[arg(help_heading = "Controllers")]
     pub(super) scheduler: bool,
-    /// A KubeSchedulerConfiguration: profiles, plugins, extenders. The same on every master.
-    #[arg(long, value_name = "FILE")]
+    /// KubeSchedulerConfiguration with profiles, plugins and extenders. Must match on all masters.
+    #[arg(long, value_name = "FILE", help_heading = "Controllers")]
     pub(super) scheduler_config: Option<PathBuf>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Networking")]
     pub(super) network: super::network::Args,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Node failures")]
     pub(super) nodes: super::nodes::Args,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Controllers")]
     pub(super) duties: super::machine_duties::Args,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Backups")]
     pub(super) backups: trireme_backup::Args,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Tracing")]
     pub(super) traces: trireme_traces::Args,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Authentication")]
     pub(super) access: crate::access::AccessArgs,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "ServiceAccount tokens")]
     pub(super) issuer: token_issuer::Args,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Admission")]
     pub(super) admission: admission::Args,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Features")]
     pub(super) features: features::Args,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "History")]
     pub(super) history: history::Args,
 }
 

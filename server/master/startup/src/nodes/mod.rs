@@ -16,16 +16,16 @@ pub struct Args {
     /// How long a new node may take to report for the first time. [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = api_duration::flag::period)]
     node_startup_grace_period: Option<Duration>,
-    /// Failed nodes a second whose pods are evicted, in each zone.
+    /// Number of failed nodes per second and zone whose pods are evicted.
     #[arg(long, value_name = "NUMBER", value_parser = number, default_value_t = NodeSettings::default().eviction_rate)]
     node_eviction_rate: f64,
-    /// The same in a large zone that is unhealthy.
+    /// Eviction rate in a large unhealthy zone.
     #[arg(long, value_name = "NUMBER", value_parser = number, default_value_t = NodeSettings::default().secondary_eviction_rate)]
     secondary_node_eviction_rate: f64,
-    /// An unhealthy zone of at most this many nodes evicts nothing.
+    /// Evictions stop in unhealthy zones with at most this many nodes.
     #[arg(long, value_name = "NODES", default_value_t = NodeSettings::default().small_zone)]
     large_cluster_size_threshold: usize,
-    /// The share of nodes that are not ready, and at least three, from which a zone is unhealthy.
+    /// Fraction of NotReady nodes (at least three) that makes a zone unhealthy.
     #[arg(long, value_name = "NUMBER", value_parser = number, default_value_t = NodeSettings::default().unhealthy_share)]
     unhealthy_zone_threshold: f64,
 }

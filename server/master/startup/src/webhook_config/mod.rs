@@ -1,20 +1,16 @@
 //! The kubeconfig of a webhook: its cluster is the server, its user is this master.
 
-mod content;
 mod credential_plugin;
 mod user;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context, Error, Result, bail};
-use api_json::Value;
-use api_kinds::path::{is_true, items, text};
+use anyhow::{Context, Result, bail, ensure};
+use api_kubeconfig::{Cluster, Kubeconfig};
 use api_rest::access::{ConfigFiles, Webhook, WebhookUsers};
 use api_rest::outbound::{Endpoint, Proxy, ProxyScheme, Trust};
 use percent_encoding::percent_decode_str;
-
-use self::content::content;
 
 /// The files that a configuration file names. Relative paths begin at this one.
 pub(super) struct FilesBeside(pub(super) PathBuf);
@@ -41,49 +37,39 @@ pub(super) fn read(path: &Path) -> Result<Webhook> {
 /// Reads a context by its name, or the current one.
 pub(super) fn read_context(path: &Path, name: Option<&str>, has_terminal: bool) -> Result<Webhook> {
     let config = parse(path)?;
-    let context = named(&config, "context", name.unwrap_or(text(&config, "current-context")));
-    if let Some(name) = name.filter(|_| context.is_null()) {
-        bail!("it has no context {name}");
-    }
-    let [cluster, user] = ["cluster", "user"].map(|field| named(&config, field, text(&context, field)));
-    let url = cluster["server"].as_str().context("its current context has no server")?;
-    Endpoint::from_url(url)?;
-    let trust = match content(path, &cluster, "certificate-authority")? {
-        Some(pem) => Trust::Bundle(pem),
-        None if is_true(&cluster, "insecure-skip-tls-verify") => Trust::Unverified,
+    let context = match config.context(name) {
+        // A file without a current context uses its unnamed cluster and user.
+        Err(_) if name.is_none() => Default::default(),
+        found => found?,
+    };
+    let cluster = config.cluster(&context.cluster).unwrap_or_default();
+    ensure!(!cluster.server.is_empty(), "its current context has no server");
+    Endpoint::from_url(&cluster.server)?;
+    let trust = match cluster.certificate_authority.read()? {
+        Some(pem) => Trust::Bundle(pem.into()),
+        None if cluster.insecure_skip_tls_verify => Trust::Unverified,
         None => Trust::System,
     };
-    let setting = |field| Some(text(&cluster, field)).filter(|value| !value.is_empty());
     Ok(Webhook {
         trust,
-        server_name: setting("tls-server-name").map(str::to_owned),
-        credentials: user::read(path, &user, &cluster, has_terminal)?,
-        proxy: setting("proxy-url").map(proxy).transpose().context("proxy-url")?.map(Arc::new),
-        ..Webhook::new(url)
+        server_name: cluster.tls_server_name.clone(),
+        credentials: user::read(path, config.user(&context.user).unwrap_or_default(), &cluster, has_terminal)?,
+        proxy: cluster.proxy_url.as_deref().map(proxy).transpose().context("proxy-url")?.map(Arc::new),
+        ..Webhook::new(&cluster.server)
     })
 }
 
 fn read_users(path: &Path) -> Result<WebhookUsers> {
     let config = parse(path)?;
-    let read = |entry: &Value| -> Result<_> {
-        let name = text(entry, "name");
-        Ok((
-            name.to_owned(),
-            user::read(path, &entry["user"], &Value::Null, false).with_context(|| format!("user {name}"))?,
-        ))
-    };
-    let current = text(&named(&config, "context", text(&config, "current-context")), "user").to_owned();
-    Ok(WebhookUsers { by_name: items(&config, "users").iter().map(read).collect::<Result<_>>()?, current })
+    let users = config.users().into_iter().map(|(name, user)| {
+        let credentials = user::read(path, user, &Cluster::default(), false).with_context(|| format!("user {name}"))?;
+        Ok((name, credentials))
+    });
+    Ok(WebhookUsers { by_name: users.collect::<Result<_>>()?, current: config.context(None).unwrap_or_default().user })
 }
 
-fn parse(path: &Path) -> Result<Value> {
-    Ok(api_schema::parse::yaml(&std::fs::read(path)?).map_err(Error::msg)?.value)
-}
-
-/// The `cluster`, `context` or `user` of a name; null without one.
-fn named(config: &Value, field: &str, name: &str) -> Value {
-    let found = items(config, &format!("{field}s")).iter().find(|entry| text(entry, "name") == name);
-    found.map(|entry| entry[field].clone()).unwrap_or_default()
+fn parse(path: &Path) -> Result<Kubeconfig> {
+    Ok(Kubeconfig::read(path, |text| api_schema::parse::yaml(text).map(|parsed| parsed.value))?)
 }
 
 pub(super) fn proxy(url: &str) -> Result<Proxy> {

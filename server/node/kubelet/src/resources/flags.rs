@@ -14,13 +14,13 @@ const STRICT_RESERVATION: &str = "strict-cpu-reservation";
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "resources")]
 pub struct ResourceFlags {
-    /// With `static`, containers of Guaranteed pods that request whole CPUs get them for themselves.
+    /// With `static`, containers of Guaranteed pods that request whole CPUs get them exclusively.
     #[arg(long, default_value = "none", value_parser = ["none", "static"])]
     pub cpu_manager_policy: String,
     /// Options of the static policy: full-pcpus-only=true,strict-cpu-reservation=true.
     #[arg(long, value_delimiter = ',', value_parser = option)]
     pub cpu_manager_policy_options: Vec<(String, bool)>,
-    /// CPUs that no container gets for itself, such as 0-1,4. They replace cpu in --system-reserved.
+    /// CPUs never assigned exclusively, such as 0-1,4. Replaces cpu in --system-reserved.
     #[arg(long, value_name = "LIST", value_parser = cpu_list)]
     pub reserved_cpus: Option<CpuSet>,
     /// How a container's CPUs and devices are aligned on NUMA nodes: none, best-effort, restricted or single-numa-node.

@@ -54,25 +54,43 @@ fn describe(words: &[&str], inherited: &[String], page: &mut String) {
     assert!(output.status.success(), "{words:?} has no help");
     let help = String::from_utf8(output.stdout).expect("UTF-8");
     let (about, rest) = help.split_once("\nUsage: ").expect("a usage line");
-    let (mut subcommands, mut rows) = (Vec::new(), Vec::new());
+    let mut subcommands = Vec::new();
+    let mut rows = inherited.to_vec();
+    let mut table = String::new();
     for section in rest.split("\n\n").skip(1) {
+        let (heading, _) = section.split_once(':').expect("a heading");
+        if matches!(heading, "Examples" | "Where to begin") {
+            break;
+        }
         // A description follows its name after two spaces, or on the next line.
         let joined = section.replace("\n          ", "  ");
         let entries = joined.lines().skip(1).map(|line| line.trim().split_once("  ").unwrap_or((line.trim(), "")));
+        let mut described = String::new();
+        let mut repeated = Vec::new();
         for (name, text) in entries.filter(|(name, _)| !matches!(*name, "help" | "-h, --help")) {
-            if section.starts_with("Commands:") {
+            let row = format!("| `{}` | {} |\n", name.replace('|', "\\|"), escape(text.trim()).replace("=]", "]"));
+            if name.starts_with(char::is_alphabetic) {
                 subcommands.push(name.to_owned());
-            } else {
-                rows.push(format!("| `{}` | {} |\n", name.replace('|', "\\|"), escape(text.trim()).replace("=]", "]")));
+            } else if !inherited.contains(&row) {
+                if heading == "Cluster connection" && page.contains(&row) {
+                    repeated.extend(name.split(' ').next());
+                } else {
+                    described.push_str(&row);
+                }
+                rows.push(row);
             }
         }
+        if !repeated.is_empty() {
+            table.push_str(&format!("| **{heading}** | `{}` as above |\n", repeated.join("`, `")));
+        } else if !described.is_empty() && !matches!(heading, "Arguments" | "Options") {
+            table.push_str(&format!("| **{heading}** | |\n"));
+        }
+        table.push_str(&described);
     }
-    rows.retain(|row| !inherited.contains(row));
     page.push_str(&format!("\n{} {}\n\n{}\n", "#".repeat(words.len().max(2)), words.join(" "), escape(about.trim())));
-    if !rows.is_empty() {
-        page.push_str(&format!("\n| Argument | Description |\n| --- | --- |\n{}", rows.concat()));
+    if !table.is_empty() {
+        page.push_str(&format!("\n| Argument | Description |\n| --- | --- |\n{table}"));
     }
-    rows.extend_from_slice(inherited);
     for subcommand in &subcommands {
         describe(&[words, &[subcommand]].concat(), &rows, page);
     }
