@@ -24,7 +24,7 @@ fn program_of(command: &str, first: Option<&str>) -> Option<(PathBuf, Vec<String
         "chaos" => Some((beside("chaos"), Vec::new())),
         "sim" | "sweep" => Some((beside(command), Vec::new())),
         "build" | "test" | "verify" | "fix" | "planted" | "fuzz" | "charts" | "image" | "conformance" | "cargo"
-        | "vendor" | "release" | "help" => None,
+        | "vendor" | "release" | "nightly" | "rig" | "ctrldiff" | "kubediff" | "help" => None,
         local => Some((binary(), vec!["local".to_owned(), local.to_owned()])),
     }
 }
