@@ -1,0 +1,75 @@
+"""Runs a scenario on two clusters in lockstep."""
+
+import secrets
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+
+from .cache import Cache
+from .compare import Difference, compare
+from .scenario import Scenario
+from .world import World
+
+POLL_S = 0.3
+STEP_LIMIT_S = 180  # A cluster that still changes after this long is in a loop.
+
+
+@dataclass(frozen=True)
+class Result:
+    """One step, with the differences that the step before did not have, and what the reference refused."""
+
+    scenario: str
+    number: int
+    step: str
+    differences: list[Difference]
+    refusals: list[str]
+
+
+@dataclass(frozen=True)
+class Runner:
+    caches: list[Cache]
+    seed: int
+    quiet_s: float
+    patience_s: float
+    ignored: frozenset[str]
+
+    def run(self, scenario: Scenario) -> Iterator[Result]:
+        namespace, seed = f"s{secrets.token_hex(4)}", f"{self.seed} {scenario.name}"
+        with ExitStack() as stack:
+            worlds = [
+                stack.enter_context(closing(World(cache, namespace, seed, scenario.variant, is_alone=scenario.is_alone)))
+                for cache in self.caches
+            ]
+            known: set[tuple[str, str]] = set()
+            for number, (step, _) in enumerate(zip(*map(scenario.script, worlds), strict=True)):
+                name, timer_s = (step, 0.0) if isinstance(step, str) else step
+                found = self._settle(worlds, timer_s, known, with_events=False)
+                new = [one for one in found if (one.name, one.path) not in known]
+                yield Result(scenario.name, number, name, new, [message for _, message in worlds[0].refusals])
+                if not scenario.recovers and any(one.level == "action" for one in new):
+                    return
+                known = {(one.name, one.path) for one in found}
+                for world in worlds:
+                    world.refusals.clear()
+            # Events are written asynchronously, so their reasons are compared once, for the whole scenario.
+            found = self._settle(worlds, 0, known, with_events=True)
+            yield Result(scenario.name, number + 1, "events", [one for one in found if (one.name, one.path) not in known], [])
+
+    def _settle(self, worlds: list[World], timer_s: float, known: set[tuple[str, str]], *, with_events: bool) -> list[Difference]:
+        """Waits until both clusters are quiet and agree, or have disagreed without a change for `patience_s`."""
+        due = time.monotonic() + timer_s
+        while time.monotonic() < due + STEP_LIMIT_S:
+            time.sleep(POLL_S)
+            for world in worlds:
+                world.run_kubelets()
+            idle_s = time.monotonic() - max(due, *(world.scope.changed_at for world in worlds))
+            if idle_s < self.quiet_s or not all(world.is_synced() for world in worlds):
+                continue
+            found = compare(*(world.snapshot() for world in worlds))
+            found = [one for one in found if one.signature not in self.ignored]
+            found = [one for one in found if with_events or one.level != "event"]
+            if idle_s >= self.patience_s or all((one.name, one.path) in known for one in found):
+                return found
+            time.sleep(self.quiet_s)
+        raise TimeoutError("the clusters did not become quiet")

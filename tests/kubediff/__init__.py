@@ -1,0 +1,1 @@
+"""Compares the responses and watch events of Trireme and kube-apiserver. See README.md."""
