@@ -33,12 +33,14 @@ _DOCUMENTED = [
     r"^autoscaler_limits/0.*maxReplicas.* status.conditions.ScalingLimited",
     r"HorizontalPodAutoscaler status.conditions.ScalingActive: .*(external metric|HPA \(e.g.).* -> .*(external metric|HPA \(e.g.)",
     r"CertificateSigningRequest status.certificate.basicConstraints: .*CA:FALSE.* -> absent",
+    r'PersistentVolumeClaims. not found" -> ',
+    r"^binding_.* Event/PersistentVolumeClaim Normal WaitForPodScheduled \(extra",
+    r"^binding_provisioner.* (pod Pod status.conditions.PodScheduled|Event/Pod Warning FailedScheduling)",
 ]
 # Kubernetes changed these after 1.34.
 _NEWER = [
     r'"suspend": true. Job status.startTime: "TIME" -> absent',
     r"status.conditions.ScalingActive: .*multiple HPAs.* -> .*more than one HPA",
-    r'PersistentVolumeClaims. not found" -> ',
     # A change of a pod's own labels makes the scheduler retry it.
     r"^scheduler_retries.* own-label Pod spec.nodeName: absent",
     # The policy Parallel replaces unavailable pods at once.

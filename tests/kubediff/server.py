@@ -36,8 +36,10 @@ class Server:
 
     def ask(self, method: str, path: str, body: Json | None = None, headers: dict[str, str] | None = None) -> Answer:
         """The code is 0 if no response came."""
+        # Compact, because kube-apiserver compares embedded JSON by its bytes.
+        payload = None if body is None else _expand(json.dumps(body, separators=(",", ":")))
         try:
-            response = self._connections.send(method, _expand(path), None if body is None else _expand(json.dumps(body)), headers)
+            response = self._connections.send(method, _expand(path), payload, headers)
             text = _abbreviate(response.read().decode(errors="replace"))
         except (OSError, HTTPException) as error:
             return Answer(0, {"message": repr(error)})
