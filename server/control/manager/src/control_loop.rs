@@ -84,7 +84,7 @@ pub(super) async fn run(
                 "reconcile",
                 controller = plan.controller.name,
                 namespace = plan.key.namespace,
-                name = plan.key.name,
+                object = plan.key.name,
             );
             let execution = plan_execution::execute_plan(executor.clone(), plan, completions.clone());
             runtime.spawn(Box::pin(execution.instrument(span)));

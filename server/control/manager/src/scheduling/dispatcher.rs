@@ -247,5 +247,5 @@ fn is_pod(stored: &core::Pod, pod: &Pod) -> bool {
 }
 
 fn span(pod: &Pod) -> Span {
-    tracing::info_span!(target: "trireme_span", "schedule", namespace = pod.namespace(), name = &*pod.name)
+    tracing::info_span!(target: "trireme_span", "schedule", namespace = pod.namespace(), object = &*pod.name)
 }

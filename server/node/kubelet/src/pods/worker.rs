@@ -91,7 +91,7 @@ impl Worker {
     pub fn span(&self) -> Span {
         let namespace = self.pod.metadata().namespace();
         let name = self.pod.metadata().name();
-        tracing::info_span!(target: "trireme_span", "pod", namespace, name, uid = uid(&self.pod))
+        tracing::info_span!(target: "trireme_span", "pod", namespace, object = name, uid = uid(&self.pod))
     }
 
     /// Runs until the pod is removed and nothing is left of it.
