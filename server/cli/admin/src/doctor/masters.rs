@@ -129,7 +129,11 @@ mod tests {
             ("backups", json!(null), Some("none are scheduled")),
             ("backups", json!({"everyS": 100, "lastS": 700}), Some("is overdue")),
             ("backups", json!({"everyS": 100, "lastS": 950, "failing": "full"}), Some("they fail: full")),
-            ("certificates", json!([{"name": "peer", "notBefore": 0, "notAfter": 1050}]), Some("peer.crt of m1 ends")),
+            (
+                "certificates",
+                json!([{"name": "peer", "notBefore": 0, "notAfter": 1050}]),
+                Some("peer.crt of m1 expires"),
+            ),
         ] {
             let (mut report, mut findings) = (healthy.clone(), Findings::default());
             report["members"][0]["report"][field] = value;
