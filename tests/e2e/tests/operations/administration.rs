@@ -105,7 +105,7 @@ async fn cluster_commands_work_without_a_kubeconfig() -> Result<()> {
     for (args, advice) in [
         (vec!["cluster", "status", "--dir", "/nowhere"], "--kubeconfig"),
         (vec!["cluster", "status", "--ca", &ca, "--identity", &admin], "--server HOST:PORT"),
-        (vec!["cluster", "promote", "m9", "--dir", &dir], "there are m1, m2, m3"),
+        (vec!["cluster", "promote", "m9", "--dir", &dir], "the members are m1, m2, m3"),
         (vec!["cluster", "recover", "--data-dir", &dir, "--tls-dir", "/nowhere"], "--tls-dir is to name the folder"),
         (vec!["snapshot", "save", "/nowhere/b", "--dir", "/nowhere"], "--master"),
         (vec!["snapshot", "inspect", "/nowhere/b"], "`trireme snapshot list`"),
