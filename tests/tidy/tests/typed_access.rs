@@ -28,6 +28,7 @@ const OTHER_JSON: &[(&str, &str)] = &[
     ("server/node/kubelet/src/cri.rs", "the verbose status of the runtime"),
     ("server/node/kubelet/src/monitoring/configz.rs", "a KubeletConfiguration"),
     ("server/node/kubelet/src/registry/providers.rs", "the configuration and protocol of credential providers"),
+    ("server/node/kubelet/src/registry/rewrite.rs", "the rules of registries.yaml"),
     ("server/node/network/src/cni/call.rs", "CNI"),
     ("server/node/network/src/cni/install.rs", "CNI"),
     ("server/node/network/src/cni/plugin.rs", "CNI"),
