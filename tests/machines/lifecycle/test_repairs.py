@@ -156,6 +156,8 @@ class Repairs(DatabaseCase):
             self.passes("m2", f"kubectl get --raw /api/v1/nodes/{original}/proxy/healthz")
             self.machines.addresses[clone] = address
             self.machines.boot_systemd(clone)
+            # On these machines a unit that starts before the journal has no log.
+            self.on(clone, f"systemctl restart --no-block trireme-{'server' if original == 'm1' else 'node'}")
             self.passes(clone, f"journalctl --unit='trireme-*' | grep '{refusal}'")
             self.on(clone, "! pgrep redis-server")
             self.assertEqual(self.on("m2", identities), before)
