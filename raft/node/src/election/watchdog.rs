@@ -162,7 +162,11 @@ impl Watchdog {
             increment(&context.metrics.lease_lapses);
             tracing::warn!(term = now.current_term, "no quorum has answered within the lease");
         }
-        if has_lapsed {
+        // While the others have no quorum without this member, one lost packet is a lapse, and no successor would do better.
+        let alive = voters.values().filter(|voter| voter.has_answered_within(GAP_MEMORY)).count();
+        if alive * 2 <= voters.len() + 1 {
+            self.lapses = [None; 2];
+        } else if has_lapsed {
             self.lapses = [Some(Instant::now()), self.lapses[usize::from(self.has_lapsed)]];
         }
         self.has_lapsed = has_lapsed;
