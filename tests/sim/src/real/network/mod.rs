@@ -137,6 +137,8 @@ struct Connections {
     /// Links that are slower than the others, and by how much.
     delayed_us: BTreeMap<(u64, u64), u64>,
     last_us: BTreeMap<(u64, u64, u64), u64>,
+    /// The keys in `queue` of each sequence's frames, on links with a bandwidth.
+    under_way: BTreeMap<(u64, u64, u64), Vec<(u64, u64)>>,
     /// Established connections: from, to, lane.
     established: BTreeMap<(u64, u64, usize), ()>,
     listeners: BTreeMap<u64, Listener>,
@@ -164,6 +166,7 @@ impl Network {
             cut: BTreeMap::new(),
             delayed_us: BTreeMap::new(),
             last_us: BTreeMap::new(),
+            under_way: BTreeMap::new(),
             established: BTreeMap::new(),
             listeners: BTreeMap::new(),
             starts: BTreeMap::new(),
@@ -456,15 +459,38 @@ impl Connections {
             // Headers and trailers share a packet with the data.
             can_be_lost = bytes > 0;
         }
-        if can_be_lost && self.rng.permille(self.links.loss_permille) {
+        let is_lost = can_be_lost && self.rng.permille(self.links.loss_permille);
+        if is_lost {
             at_us += RESEND_US;
         }
         if self.links.reorders {
             sequence = 1000 + number;
         }
-        let last = self.last_us.entry((link.0, link.1, sequence)).or_insert(0);
+        let sequence = (link.0, link.1, sequence);
+        if can_be_lost && !is_lost {
+            self.retransmit(sequence, at_us + low + high);
+        }
+        let last = self.last_us.entry(sequence).or_insert(0);
         at_us = at_us.max(*last);
         *last = at_us;
         self.push(at_us, number, direction, frame);
+        if self.bandwidth.is_some() {
+            self.under_way.entry(sequence).or_default().push((at_us, self.order));
+        }
+    }
+
+    /// TCP's fast retransmission: a packet that arrives reveals the lost ones before it, which follow a round trip later, at `by_us`.
+    fn retransmit(&mut self, sequence: (u64, u64, u64), by_us: u64) {
+        let Some(keys) = self.under_way.get_mut(&sequence) else { return };
+        keys.retain(|key| self.queue.contains_key(key));
+        if self.links.loss_permille == 0 {
+            return;
+        }
+        for key in keys.iter_mut().filter(|(at_us, _)| *at_us > by_us) {
+            let frame = self.queue.remove(key).expect("it is under way");
+            key.0 = by_us;
+            self.queue.insert(*key, frame);
+            self.last_us.insert(sequence, by_us);
+        }
     }
 }
