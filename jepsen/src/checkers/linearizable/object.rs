@@ -112,7 +112,26 @@ fn action(op: &Op) -> Option<Action> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+
+    #[test]
+    fn many_unknown_results_are_decided() {
+        use Outcome::{Done, Exists, Unknown};
+        for (last_read, expected) in [(20, SearchResult::Order), (10, SearchResult::None)] {
+            let lost = (1..40).map(|value| Action::Write(value, Unknown));
+            let mut calls: Vec<_> =
+                lost.map(|action| Interval { begun: Duration::ZERO, ended: None, action }).collect();
+            let mut answered = vec![Action::Create(100, Done), Action::Read(Some(10))];
+            answered.extend((101..110).map(|value| Action::Create(value, Exists)));
+            answered.extend([Action::Write(110, Done), Action::Read(Some(last_read))]);
+            for (at, action) in (1..).map(Duration::from_secs).zip(answered) {
+                calls.push(Interval { begun: at, ended: Some(at), action });
+            }
+            assert_eq!(search::<ObjectModel>(&calls, Instant::now() + Duration::from_secs(60)), expected);
+        }
+    }
 
     #[test]
     fn the_object_model_answers_as_the_api_does() {

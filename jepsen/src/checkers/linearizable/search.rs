@@ -121,12 +121,20 @@ impl EventList {
     }
 }
 
+/// Whether `next` needs the endless call before it, which ran in state `before`, to end in state `after`. If not, another order leaves
+/// that call out or has it later. Skipping such orders keeps an outage's many unknown results from making the search exponential.
+fn depends_on<M: Model>(next: &Interval<M::Action>, endless: &M::Action, before: &M::State, after: &M::State) -> bool {
+    let Some(without) = M::step(before, &next.action) else { return true };
+    let can_follow = next.ended.is_some() && M::step(&without, endless).as_ref() == Some(after);
+    without != *after && !can_follow
+}
+
 /// Searches for an order of the calls, true to real time, that the model allows. A call that has no end need not be in it.
 pub fn search<M: Model>(calls: &[Interval<M::Action>], deadline: Instant) -> SearchResult {
     let mut list = EventList::new(calls);
     let mut open = calls.iter().filter(|call| call.ended.is_some()).count();
     let mut taken = vec![0u64; calls.len().div_ceil(64)];
-    let mut seen: HashSet<(Box<[u64]>, M::State)> = HashSet::new();
+    let mut seen = HashSet::new();
     let mut path: Vec<(usize, M::State)> = Vec::new();
     let mut state = M::initial();
     let mut place = list.next[HEAD];
@@ -139,8 +147,16 @@ pub fn search<M: Model>(calls: &[Interval<M::Action>], deadline: Instant) -> Sea
         let tried = if place == NONE { None } else { Some(list.entries[place]) };
         if let Some((call, false)) = tried {
             let after = M::step(&state, &calls[call].action).filter(|after| {
+                if let Some((last, before)) = path.last()
+                    && let Interval { ended: None, action, .. } = &calls[list.entries[*last].0]
+                    && !depends_on::<M>(&calls[call], action, before, after)
+                {
+                    return false;
+                }
+                // An endless call restricts the next, so it is part of the configuration.
+                let endless = calls[call].ended.is_none().then(|| (call, state.clone()));
                 taken[call / 64] |= 1 << (call % 64);
-                let fresh = seen.insert((taken.clone().into_boxed_slice(), after.clone()));
+                let fresh = seen.insert((taken.clone().into_boxed_slice(), after.clone(), endless));
                 if !fresh {
                     taken[call / 64] &= !(1 << (call % 64));
                 }
