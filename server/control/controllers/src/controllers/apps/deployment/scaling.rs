@@ -69,6 +69,9 @@ fn spread(desired: i64, surge: i64, parts: &[Part], current: Option<usize>, is_s
             });
             let mut left = change;
             for index in &order {
+                if left == 0 {
+                    break;
+                }
                 let share = share(parts[*index], desired, surge);
                 let share = if change > 0 { share.min(left) } else { share.max(left) };
                 next[*index] += share;
@@ -78,8 +81,10 @@ fn spread(desired: i64, surge: i64, parts: &[Part], current: Option<usize>, is_s
             next[order[0]] = (next[order[0]] + left).max(0);
         }
     }
-    // Pods that are still to go count too, until they are gone.
-    let there = |next: &[i64]| next.iter().zip(parts).map(|(next, part)| part.active.max(*next)).sum::<i64>();
+    // Pods count until they are gone. A set that shrinks may also be creating those that it was asked for before.
+    let there = |next: &[i64]| {
+        next.iter().zip(parts).map(|(next, part)| part.active.max(part.requested).max(*next)).sum::<i64>()
+    };
     for index in order.into_iter().rev() {
         let excess = (there(&next) - desired - surge).max(0);
         let grown = next[index] - parts[index].requested.max(parts[index].active);
@@ -143,6 +148,18 @@ mod tests {
         // The middle one was sized last when the Deployment had three pods.
         let part = |requested, before| Part { requested, active: requested, before };
         assert_eq!(spread(5, 0, &[part(1, 5), part(1, 3), part(2, 5)], Some(2), false), [1, 2, 2]);
+    }
+
+    #[test]
+    fn nothing_moves_when_the_total_is_right() {
+        let part = |requested, before| Part { requested, active: 2, before };
+        assert_eq!(spread(4, 1, &[part(2, 4), part(3, 5)], None, false), [2, 3]);
+    }
+
+    #[test]
+    fn a_set_that_shrinks_makes_no_room_in_the_same_step() {
+        let part = |requested, before| Part { requested, active: 2, before };
+        assert_eq!(spread(6, 1, &[part(2, 3), part(4, 9)], None, false), [3, 3]);
     }
 
     #[test]
