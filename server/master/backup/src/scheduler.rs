@@ -26,6 +26,8 @@ const FIRST: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_secs(5);
 /// The longest pause, unless backups are made more often: a store that is away for an hour is not asked more than it can bear.
 const RETRY_MAX: Duration = Duration::from_secs(600);
+/// The interval between checks of the target during a transfer. Most transfers end before the first.
+const PROBE_EVERY: Duration = Duration::from_secs(15);
 
 /// When backups are made, and how they are kept.
 pub struct BackupPlan {
@@ -145,12 +147,25 @@ impl BackupScheduler {
         let (source, passphrase) = (self.source.clone(), self.plan.passphrase.clone());
         let history = self.node.history_table().filter(|_| self.plan.has_history);
         let begin = move || Ok(source.backup(snapshot, taken_s, &passphrase)?.with_history(history));
-        let checked = full::write(&self.plan.target, &name, begin).await?;
+        let checked = tokio::select! {
+            written = full::write(&self.plan.target, &name, begin) => written?,
+            never = self.report_outage() => never,
+        };
         let all = self.prune().await?;
         self.status.set_stored(&all);
         self.status.count_success(begun.elapsed());
         tracing::info!(%name, bytes = checked.bytes, keys = checked.entries, kept = all.len(), "a backup is made");
         Ok(())
+    }
+
+    /// A transfer is retried for ten minutes before it fails. Meanwhile, this reports a target that does not answer.
+    async fn report_outage(&self) -> ! {
+        loop {
+            tokio::time::sleep(PROBE_EVERY).await;
+            if let Err(error) = self.plan.target.list(Some(&self.source.cluster)).await {
+                self.status.set_failure(format!("{error:#}"));
+            }
+        }
     }
 
     /// Removes expired backups, and returns the others.

@@ -59,7 +59,7 @@ pub struct BackupReport {
     pub last_bytes: u64,
     /// So many lie there.
     pub kept: usize,
-    /// Why the last attempt failed; empty when it did not.
+    /// Why the last attempt failed, or the current one is delayed; empty otherwise.
     pub failing: String,
 }
 
@@ -92,6 +92,11 @@ impl BackupStatus {
         let mut known = self.0.lock();
         known.failed += 1;
         known.report.failing = why;
+    }
+
+    /// Reports the trouble of an attempt that may still succeed.
+    pub(super) fn set_failure(&self, why: String) {
+        self.0.lock().report.failing = why;
     }
 
     /// Forgets the last failure: another member makes the backups.

@@ -24,13 +24,9 @@ fn snapshot(args: &[&str], variables: &[(&str, &str)]) -> Result<String> {
 
 /// The backup status that the leader reports, once it is as expected.
 async fn wait_for_status(cluster: &Cluster, expected: impl Fn(&Value) -> bool) -> Result<Value> {
-    status_within(cluster, TIMEOUT, expected).await
-}
-
-async fn status_within(cluster: &Cluster, limit: Duration, expected: impl Fn(&Value) -> bool) -> Result<Value> {
     let begun = Instant::now();
     let mut last = Value::Null;
-    while begun.elapsed() < limit {
+    while begun.elapsed() < TIMEOUT {
         for index in 0..cluster.masters() {
             if let Ok(standing) = cluster.standing(index).await
                 && standing["leads"] == true
@@ -260,8 +256,7 @@ async fn backups_to_s3_upload_in_parts_and_resume_after_errors() -> Result<()> {
     let large = wait_for_status(&cluster, |now| now["lastBytes"].as_u64() > Some(17 << 20)).await?;
 
     drop(gateway);
-    // A transfer that was under way is retried for ten minutes before it fails.
-    let failing = status_within(&cluster, Duration::from_secs(600) + 2 * TIMEOUT, |now| now["failing"] != "").await?;
+    let failing = wait_for_status(&cluster, |now| now["failing"] != "").await?;
     ensure!(failing["failing"].as_str().is_some_and(|why| why.contains("127.0.0.1")), "{failing}");
     let _gateway = SeaweedFs::start(folder.path(), GATEWAY)?;
     wait_for_status(&cluster, |now| now["failing"] == "" && now["lastS"].as_u64() > large["lastS"].as_u64()).await?;
