@@ -26,6 +26,15 @@ pub struct Contents {
     pub history: HistoryDelta,
 }
 
+/// What the reader of a backup keeps in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keep {
+    /// The whole [`Contents`].
+    All,
+    /// All but versions and history, which may not fit beside a master.
+    Metadata,
+}
+
 /// The amount by which a restore raises all revisions, as `etcdutl snapshot restore --bump-revision` does. Clients may have
 /// seen revisions from after the backup; raised far enough, all restored revisions are higher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

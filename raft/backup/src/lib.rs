@@ -22,7 +22,7 @@ mod segment;
 mod spool;
 mod write;
 
-pub use contents::{Contents, RevisionBump, Version};
+pub use contents::{Contents, Keep, RevisionBump, Version};
 pub use error::Error;
 pub use read::{BackupSummary, Reader, is_backup};
 pub use replay::{Replay, RestorePoint};

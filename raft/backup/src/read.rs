@@ -5,12 +5,12 @@ use std::io::Read;
 use api_proto::backup as pb;
 use bytes::Bytes;
 use raft_state::object_history::{Change, Replaced};
-use raft_state::{Lease, Revocation, RevocationKind, Scalars};
-use sha2::{Digest, Sha256};
+use raft_state::{Lease, Revocation, RevocationKind, Scalars, VersionRecord};
+use ring::digest::{self, SHA256};
 
 use crate::frame::{self, FrameKind, MAGIC};
 use crate::messages::{HeaderExtension, version};
-use crate::{Contents, Error, Version, history};
+use crate::{Contents, Error, Keep, Version, history};
 
 /// Whether a file begins like a backup in Trireme's format, of any version.
 pub fn is_backup(first: &[u8]) -> bool {
@@ -40,7 +40,7 @@ enum BackupItem {
 pub struct Reader<R> {
     file: R,
     offset: u64,
-    digest: Sha256,
+    digest: digest::Context,
     header: pb::Header,
     files: Bytes,
 }
@@ -59,8 +59,8 @@ impl<R: Read> Reader<R> {
         if magic != *MAGIC {
             return Err(Error::UnknownVersion { found: char::from(magic[MAGIC.len() - 1]) });
         }
-        let mut digest = Sha256::new();
-        digest.update(magic);
+        let mut digest = digest::Context::new(&SHA256);
+        digest.update(&magic);
         let mut reader =
             Self { file, offset: magic.len() as u64, digest, header: pb::Header::default(), files: Bytes::new() };
         let (at, kind, body) = reader.frame()?;
@@ -87,7 +87,15 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// When the file is truncated or damaged, or has bytes after its end.
-    pub fn contents(mut self) -> Result<Contents, Error> {
+    pub fn contents(self) -> Result<Contents, Error> {
+        self.scan(Keep::All, |_| {})
+    }
+
+    /// Verifies the file, and visits each live version.
+    ///
+    /// # Errors
+    /// Those of [`Reader::contents`].
+    pub fn scan(mut self, keep: Keep, mut visit: impl FnMut(&VersionRecord)) -> Result<Contents, Error> {
         let pb::Header { revision, compacted, epoch, grants, lease_office, .. } = self.header;
         let scalars = Scalars { revision, epoch, compacted, hash: 0, grants, lease_epoch: lease_office };
         let revocations = self.header.revocations.iter().map(revocation).collect::<Option<_>>();
@@ -96,7 +104,13 @@ impl<R: Read> Reader<R> {
         let mut changes = Vec::new();
         self.walk(|part| match part {
             BackupItem::Lease(id, lease) => contents.leases.push((id, lease)),
-            BackupItem::Version(version) => contents.versions.push(version),
+            BackupItem::Version(version) => {
+                visit(&version.1);
+                if keep == Keep::All {
+                    contents.versions.push(version);
+                }
+            }
+            BackupItem::Change(_) | BackupItem::Coverage(_) if keep == Keep::Metadata => {}
             BackupItem::Change(change) => changes.push(*change),
             BackupItem::Coverage(of) => contents.history = history::covered(std::mem::take(&mut changes), of, revision),
         })?;
@@ -163,7 +177,7 @@ impl<R: Read> Reader<R> {
         if (end.entries, end.leases) != (entries, leases) {
             return Err(Error::damaged(at, "its contents do not match its recorded counts"));
         }
-        if end.sha256[..] != self.digest.clone().finalize()[..] {
+        if end.sha256 != self.digest.clone().finish().as_ref() {
             return Err(Error::damaged(at, "the checksum of the file is wrong"));
         }
         match self.file.read(&mut [0]) {

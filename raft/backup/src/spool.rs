@@ -7,7 +7,7 @@ use std::io::{self, BufReader, Read, Seek, Write};
 use api_proto::backup as pb;
 use prost::Message;
 use raft_state::{Payload, Revision};
-use sha2::{Digest, Sha256};
+use ring::digest::{self, SHA256};
 
 use crate::frame::{self, FrameKind, MAGIC};
 use crate::write::FRAME_BYTES;
@@ -74,7 +74,9 @@ impl<F: Read + Write + Seek> Spool<F> {
         let (cluster, member, taken_s, keys) = (origin.cluster, origin.member, origin.taken_s, origin.keys);
         let header = pb::Header { cluster, member, taken_s, keys, revision, compacted: revision, ..Default::default() };
         let head = [&MAGIC[..], &frame::write(MAGIC.len() as u64, FrameKind::Header, &header)].concat();
-        let (mut offset, mut digest) = (head.len() as u64, Sha256::new_with_prefix(&head));
+        let mut offset = head.len() as u64;
+        let mut digest = digest::Context::new(&SHA256);
+        digest.update(&head);
         file.write_all(&head)?;
         let mut scratch = BufReader::new(self.scratch);
         for length in self.lengths {
@@ -86,7 +88,8 @@ impl<F: Read + Write + Seek> Spool<F> {
             digest.update(&frame);
             file.write_all(&frame)?;
         }
-        let end = pb::End { entries: self.entries, sha256: digest.finalize().to_vec().into(), ..Default::default() };
+        let end =
+            pb::End { entries: self.entries, sha256: digest.finish().as_ref().to_vec().into(), ..Default::default() };
         Ok(file.write_all(&frame::write(offset, FrameKind::End, &end))?)
     }
 }

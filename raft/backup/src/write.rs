@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message;
 use raft_state::object_history::HistoryTable;
 use raft_state::{Entry, KeyRange, Keyring, Payload, RangeEnd, Revision, Revocation, Snapshot};
-use sha2::{Digest, Sha256};
+use ring::digest::{self, SHA256};
 
 use crate::frame::{self, FrameKind, MAGIC};
 use crate::history::{self, HistoryFrame};
@@ -39,7 +39,7 @@ pub struct Backup {
     files: Bytes,
     stage: Stage,
     offset: u64,
-    digest: Sha256,
+    digest: digest::Context,
     entries: u64,
     leases: u64,
 }
@@ -67,7 +67,7 @@ impl Backup {
             files: Bytes::new(),
             stage,
             offset: 0,
-            digest: Sha256::new(),
+            digest: digest::Context::new(&SHA256),
             entries: 0,
             leases: 0,
         }
@@ -218,7 +218,7 @@ impl Iterator for Backup {
                 }
             }
             Stage::End => {
-                let sha256 = self.digest.clone().finalize().to_vec().into();
+                let sha256 = self.digest.clone().finish().as_ref().to_vec().into();
                 self.frame(FrameKind::End, &pb::End { entries: self.entries, leases: self.leases, sha256 })
             }
             Stage::Done => return None,

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use raft_backup::{Backup, Contents, Error, Origin, Reader, Replay, RestorePoint, Segment, SegmentEnd, SegmentWriter};
+use raft_backup::{
+    Backup, Contents, Error, Keep, Origin, Reader, Replay, RestorePoint, Segment, SegmentEnd, SegmentWriter, etcd,
+};
 use raft_state::store::Store;
 use raft_state::txn::{Op, Put};
 use raft_state::{Action, Command, Expect, Keyring, ObjectCommand, Payload, Snapshot, State, Txn};
@@ -81,6 +83,19 @@ async fn a_backup_reads_back_as_written() {
     assert!(!file.windows(SECRET.len()).any(|w| w == SECRET.as_bytes()), "a secret in the clear");
     // The test keyring draws no nonces.
     assert_eq!(self::file(&snapshot), file);
+}
+
+#[tokio::test]
+async fn a_scan_for_metadata_visits_every_version_and_keeps_none() {
+    let snapshot = filled().await;
+    let exported: Vec<u8> = etcd::Export::new(&snapshot).flatten().collect();
+    let mut visited = [0, 0];
+    let ours = Reader::new(&file(&snapshot)[..]).unwrap().scan(Keep::Metadata, |_| visited[0] += 1).unwrap();
+    let theirs = etcd::scan(&exported[..], exported.len() as u64, Keep::Metadata, |_| visited[1] += 1).unwrap();
+    assert_eq!(visited, [702, 702]);
+    for kept in [ours, theirs] {
+        assert_eq!((kept.versions.len(), kept.leases.len(), kept.scalars.revision), (0, 1, snapshot.revision()));
+    }
 }
 
 #[tokio::test]

@@ -44,7 +44,9 @@ func large() {
 		s.baseMiB = min(s.baseMiB, p.residentMiB())
 	}
 	s.measure("backup", 0, func() {
-		run(trireme, "snapshot", "save", "--kubeconfig=admin/kubeconfig", "--server="+apiAddress(s.leader()), "backup")
+		peak := run(trireme, "snapshot", "save", "--kubeconfig=admin/kubeconfig", "--server="+apiAddress(s.leader()), "backup")
+		log.Printf("snapshot save took %.0f MiB", peak)
+		expect(s.baseMiB+peak <= s.baseMiB*memoryGrowthMax, "snapshot save needs too much memory to run beside a master")
 	})
 	check(os.Remove("backup"))
 	if *masters == 1 {

@@ -20,10 +20,13 @@ type process struct {
 	ended    chan struct{}
 }
 
-func run(program string, arguments ...string) {
-	if output, err := exec.Command(program, arguments...).CombinedOutput(); err != nil {
+// run waits for a command, and returns its peak memory.
+func run(program string, arguments ...string) (peakMiB float64) {
+	command := exec.Command(program, arguments...)
+	if output, err := command.CombinedOutput(); err != nil {
 		log.Fatalf("%s: %v: %s", program, err, output)
 	}
+	return float64(command.ProcessState.SysUsage().(*syscall.Rusage).Maxrss) / 1024
 }
 
 func spawn(program string, arguments ...string) *process {

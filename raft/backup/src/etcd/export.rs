@@ -6,7 +6,7 @@ use api_proto::etcd::mvccpb::KeyValue;
 use bytes::Bytes;
 use prost::Message;
 use raft_state::{Entry, RESERVED_KEY, Snapshot};
-use sha2::{Digest, Sha256};
+use ring::digest::{self, SHA256};
 
 use super::{FINISHED_COMPACT, SCHEDULED_COMPACT, StoredLease, bucket, revision_key, users};
 use crate::bbolt::write::{Entries, Writer};
@@ -15,7 +15,7 @@ use crate::bbolt::write::{Entries, Writer};
 /// Secrets are in plain text, for etcd could not decrypt them.
 pub struct Export {
     file: Writer,
-    digest: Option<Sha256>,
+    digest: Option<digest::Context>,
 }
 
 impl Export {
@@ -48,12 +48,12 @@ impl Export {
             named(b"members_removed", empty()),
             named(bucket::META, Box::new(metadata)),
         ];
-        Self { file: Writer::new(buckets), digest: Some(Sha256::new()) }
+        Self { file: Writer::new(buckets), digest: Some(digest::Context::new(&SHA256)) }
     }
 
     /// Size of all parts, with the checksum at the end.
     pub fn bytes(&self) -> u64 {
-        self.file.bytes() + Sha256::output_size() as u64
+        self.file.bytes() + SHA256.output_len() as u64
     }
 }
 
@@ -68,7 +68,7 @@ impl Iterator for Export {
                 }
                 Some(part)
             }
-            None => self.digest.take().map(|digest| Bytes::copy_from_slice(&digest.finalize())),
+            None => self.digest.take().map(|digest| Bytes::copy_from_slice(digest.finish().as_ref())),
         }
     }
 }

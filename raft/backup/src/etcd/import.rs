@@ -8,7 +8,7 @@ use raft_state::{Lease, Payload, RevisionKey, Scalars, VersionRecord};
 
 use super::{LiveKeys, ReadAt, StoredLease, bucket, users};
 use crate::bbolt::read::{Database, is_database};
-use crate::{Contents, Error};
+use crate::{Contents, Error, Keep};
 
 /// Whether a file begins like an etcd snapshot.
 pub fn is_snapshot(first: &[u8]) -> bool {
@@ -20,19 +20,40 @@ pub fn is_snapshot(first: &[u8]) -> bool {
 /// # Errors
 /// When it is truncated or damaged, or has no checksum: a copy of a member's `db` file is no snapshot.
 pub fn import(file: &(impl ReadAt + ?Sized), length: u64) -> Result<Contents, Error> {
+    scan(file, length, Keep::All, |_| {})
+}
+
+/// Verifies an etcd snapshot, and visits each live version.
+///
+/// # Errors
+/// Those of [`import`].
+pub fn scan(
+    file: &(impl ReadAt + ?Sized),
+    length: u64,
+    keep: Keep,
+    mut visit: impl FnMut(&VersionRecord),
+) -> Result<Contents, Error> {
     let keys = LiveKeys::open(file, length)?;
     let (database, newest) = (&keys.database, keys.revision());
     let leases = leases(database)?;
     let scalars = Scalars { revision: newest, compacted: newest, grants: leases.len() as u64, ..Scalars::default() };
     let known = |id: i64| leases.contains_key(&id);
     let mut versions = Vec::new();
+    let mut add = |at, record| {
+        visit(&record);
+        if keep == Keep::All {
+            versions.push((at, record));
+        }
+    };
     keys.for_each(|at, value| {
-        versions.push((at, record(value, &known)));
+        add(at, record(value, &known));
         Ok::<_, Error>(())
     })?;
     // A sub revision that no transaction reaches.
     let at = RevisionKey { revision: newest, sub: u32::MAX };
-    versions.extend(users::import(database, at, bytes::Bytes::new())?.map(|users| (at, users)));
+    if let Some(users) = users::import(database, at, bytes::Bytes::new())? {
+        add(at, users);
+    }
     let mut contents = Contents { scalars, versions, leases: leases.into_iter().collect(), ..Contents::default() };
     contents.sort();
     Ok(contents)

@@ -6,7 +6,7 @@ use api_proto::etcd::mvccpb::KeyValue;
 use bytes::Bytes;
 use prost::Message;
 use raft_state::{Revision, RevisionKey};
-use sha2::{Digest, Sha256};
+use ring::digest::{self, SHA256};
 
 use super::{FINISHED_COMPACT, ReadAt, bucket, parse_revision};
 use crate::Error;
@@ -115,7 +115,7 @@ pub(super) fn decode(at: u64, value: &[u8]) -> Result<KeyValue, Error> {
 }
 
 fn check_digest(file: &(impl ReadAt + ?Sized), length: u64) -> Result<(), Error> {
-    let mut digest = Sha256::new();
+    let mut digest = digest::Context::new(&SHA256);
     let mut buffer = vec![0; READ_BYTES];
     let mut at = 0;
     while at < length {
@@ -126,7 +126,7 @@ fn check_digest(file: &(impl ReadAt + ?Sized), length: u64) -> Result<(), Error>
     }
     let mut stored = [0; DIGEST_BYTES as usize];
     file.read_at(length, &mut stored)?;
-    if digest.finalize()[..] == stored {
+    if digest.finish().as_ref() == stored {
         Ok(())
     } else {
         Err(Error::damaged(length, "the checksum of the file is wrong"))

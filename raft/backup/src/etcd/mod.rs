@@ -11,7 +11,7 @@ pub mod wal;
 pub use crate::bbolt::read::ReadAt;
 pub use backend::Backend;
 pub use export::Export;
-pub use import::{import, is_snapshot};
+pub use import::{import, is_snapshot, scan};
 pub use live_keys::LiveKeys;
 
 /// Names of buckets, as in etcd 3.6.

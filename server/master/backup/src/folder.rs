@@ -10,6 +10,7 @@ use bytes::Bytes;
 use rustix::fs::{Advice, fadvise};
 use tokio::sync::mpsc;
 
+use crate::paced_file::PacedFile;
 use crate::transfer::{CHUNKS_AHEAD, DownloadChunks, StoredObject, UploadChunks};
 
 /// The ending of files that are being written.
@@ -136,11 +137,11 @@ fn create_directory(root: &Path, path: &Path) -> io::Result<()> {
 
 /// Writes and syncs a file, and drops it from the page cache, so that the check reads the disk.
 fn write(path: &Path, mut chunks: UploadChunks) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).open(path)?;
+    let mut file = PacedFile::new(OpenOptions::new().write(true).create(true).truncate(true).open(path)?);
     while let Some(chunk) = chunks.blocking_recv() {
         file.write_all(&chunk)?;
     }
-    file.sync_all()?;
+    let file = file.finish()?;
     // Where the kernel refuses, the check reads the cache.
     let _ = fadvise(&file, 0, None, Advice::DontNeed);
     Ok(())

@@ -1,11 +1,12 @@
 //! `trireme snapshot fetch`: downloads a backup from a store.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use trireme_backup::{BackupTarget, ChunkReader, S3Args, location};
+use raft_backup::Keep;
+use trireme_backup::{BackupTarget, ChunkReader, PacedFile, S3Args, location};
 use trireme_process::say;
 
 use super::file::{self, blocking, of_file};
@@ -33,7 +34,7 @@ pub(super) async fn run(args: &Args, output: Output) -> Result<()> {
     let file = args.file.clone();
     let summary = blocking(move || {
         let partial = PathBuf::from(format!("{}.partial", file.display()));
-        let written = write(&partial, ChunkReader::new(chunks)).and_then(|()| file::read(&partial));
+        let written = write(&partial, ChunkReader::new(chunks)).and_then(|()| file::read(&partial, Keep::Metadata));
         let written = written.and_then(|backup| {
             fs::rename(&partial, &file).with_context(|| format!("writing {}", file.display()))?;
             Ok(backup.summary)
@@ -59,12 +60,8 @@ pub(super) async fn run(args: &Args, output: Output) -> Result<()> {
 }
 
 fn write(path: &Path, mut from: ChunkReader) -> Result<()> {
-    let mut file: File = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .open(path)
-        .with_context(|| format!("writing {}", path.display()))?;
+    let mut file = PacedFile::new(File::create(path).with_context(|| format!("writing {}", path.display()))?);
     io::copy(&mut from, &mut file).with_context(|| format!("writing {}", path.display()))?;
-    Ok(file.sync_all()?)
+    file.finish()?;
+    Ok(())
 }

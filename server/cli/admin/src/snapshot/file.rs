@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use api_json::Value;
 use bytes::Bytes;
-use raft_backup::{Contents, Error, Reader, WrappedKeys, etcd};
-use raft_state::Payload;
+use raft_backup::{Contents, Error, Keep, Reader, WrappedKeys, etcd};
+use raft_state::{Payload, VersionRecord};
 use serde::Serialize;
 use trireme_backup::{BackupTarget, ChunkReader, S3Args, location};
 
@@ -17,7 +17,7 @@ use trireme_backup::{BackupTarget, ChunkReader, S3Args, location};
 pub(super) struct CheckedBackup {
     /// What it says of itself, and counts.
     pub(super) summary: BackupSummary,
-    /// What it holds.
+    /// What it holds, as far as it was kept.
     pub(super) contents: Contents,
     /// The keys of Secrets, when they came with it.
     pub(super) keys: Option<WrappedKeys>,
@@ -82,21 +82,21 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T>
 }
 
 /// Reads and checks a backup: a file, or an object in a store.
-pub(super) async fn open(name: &str, s3: &S3Args) -> Result<CheckedBackup> {
+pub(super) async fn open(name: &str, s3: &S3Args, keep: Keep) -> Result<CheckedBackup> {
     if !location::is_remote(name) {
         let path = PathBuf::from(name);
-        return blocking(move || read(&path)).await;
+        return blocking(move || read(&path, keep)).await;
     }
     let (location, object) = location::object(name).map_err(anyhow::Error::msg)?;
     let chunks = BackupTarget::open(&location, s3)?.get(&object).await?;
     // Masters store none in etcd's format.
-    blocking(move || trireme(BufReader::with_capacity(1 << 20, ChunkReader::new(chunks))))
+    blocking(move || trireme(BufReader::with_capacity(1 << 20, ChunkReader::new(chunks)), keep))
         .await
         .with_context(|| name.to_owned())
 }
 
 /// Reads and checks a backup file.
-pub(super) fn read(path: &Path) -> Result<CheckedBackup> {
+pub(super) fn read(path: &Path, keep: Keep) -> Result<CheckedBackup> {
     let name = || format!("{}", path.display());
     let mut file = File::open(path)
         .with_context(|| format!("opening {} (`trireme snapshot list` shows the available backups)", path.display()))?;
@@ -105,9 +105,10 @@ pub(super) fn read(path: &Path) -> Result<CheckedBackup> {
     (&mut file).take(4096).read_to_end(&mut first).with_context(name)?;
     file.seek(SeekFrom::Start(0)).with_context(name)?;
     if etcd::is_snapshot(&first) {
-        let contents = etcd::import(&file, bytes).with_context(name)?;
+        let mut counts = BackupSummary::default();
+        let contents = etcd::scan(&file, bytes, keep, |record| counts.add(record)).with_context(name)?;
         return Ok(CheckedBackup {
-            summary: BackupSummary { format: "etcd", ..count(&contents, bytes) },
+            summary: BackupSummary { format: "etcd", ..counts.finish(&contents, bytes) },
             contents,
             keys: None,
             files: Bytes::new(),
@@ -116,15 +117,16 @@ pub(super) fn read(path: &Path) -> Result<CheckedBackup> {
     if !raft_backup::is_backup(&first) {
         return Err(Error::NotABackup).with_context(name);
     }
-    trireme(BufReader::with_capacity(1 << 20, file)).with_context(name)
+    trireme(BufReader::with_capacity(1 << 20, file), keep).with_context(name)
 }
 
-fn trireme(file: impl Read) -> Result<CheckedBackup> {
+fn trireme(file: impl Read, keep: Keep) -> Result<CheckedBackup> {
     let mut counted = CountingReader { file, bytes: 0 };
     let reader = Reader::new(&mut counted)?;
     let header = reader.header().clone();
     let files = reader.files().clone();
-    let contents = reader.contents()?;
+    let mut counts = BackupSummary::default();
+    let contents = reader.scan(keep, |record| counts.add(record))?;
     let bytes = counted.bytes;
     let summary = BackupSummary {
         format: "trireme",
@@ -132,7 +134,7 @@ fn trireme(file: impl Read) -> Result<CheckedBackup> {
         member: header.member,
         taken_s: Some(header.taken_s),
         keys_wrapped: Some(header.keys.is_some()),
-        ..count(&contents, bytes)
+        ..counts.finish(&contents, bytes)
     };
     Ok(CheckedBackup { summary, contents, keys: header.keys, files })
 }
@@ -151,28 +153,24 @@ impl<R: Read> Read for CountingReader<R> {
     }
 }
 
-fn count(contents: &Contents, bytes: u64) -> BackupSummary {
-    let mut summary = BackupSummary {
-        bytes,
-        revision: contents.scalars.revision,
-        keys: contents.versions.len() as u64,
-        leases: contents.leases.len() as u64,
-        ..BackupSummary::default()
-    };
-    for (_, record) in &contents.versions {
+impl BackupSummary {
+    fn add(&mut self, record: &VersionRecord) {
+        self.keys += 1;
         if let Some(Payload::Sealed { key_id, .. }) = &record.payload {
-            summary.sealed += 1;
-            if !summary.key_ids.contains(key_id) {
-                summary.key_ids.push(*key_id);
+            self.sealed += 1;
+            if let Err(position) = self.key_ids.binary_search(key_id) {
+                self.key_ids.insert(position, *key_id);
             }
         }
         let value = record.payload.as_ref().map_or(0, Payload::len);
-        let count = summary.by_resource.entry(resource(&record.key)).or_default();
+        let count = self.by_resource.entry(resource(&record.key)).or_default();
         count.keys += 1;
         count.bytes += (record.key.len() + value) as u64;
     }
-    summary.key_ids.sort_unstable();
-    summary
+
+    fn finish(self, contents: &Contents, bytes: u64) -> Self {
+        Self { bytes, revision: contents.scalars.revision, leases: contents.leases.len() as u64, ..self }
+    }
 }
 
 /// The resource of a key, `pods` or `deployments.apps`. For keys outside `/registry/`, the part before the second slash.

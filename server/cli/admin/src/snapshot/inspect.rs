@@ -1,6 +1,7 @@
 //! `trireme snapshot inspect`: checks a backup, and shows what is in it.
 
 use anyhow::Result;
+use raft_backup::Keep;
 use trireme_backup::S3Args;
 use trireme_process::say;
 
@@ -21,7 +22,7 @@ pub(super) struct Args {
 /// # Errors
 /// When it is damaged, with the place.
 pub(super) async fn run(args: &Args, output: Output) -> Result<()> {
-    let summary = file::open(&args.file, &args.s3).await?.summary;
+    let summary = file::open(&args.file, &args.s3, Keep::Metadata).await?.summary;
     if !output.value(&api_json::to_value(&summary)?) {
         print(&summary);
     }

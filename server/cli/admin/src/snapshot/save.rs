@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use api_client::{Backup, v1};
+use raft_backup::Keep;
+use trireme_backup::PacedFile;
 use trireme_pki::keyring::passphrase;
 use trireme_process::say;
 
@@ -77,7 +79,7 @@ pub(super) async fn run(args: Args, output: Output) -> Result<()> {
         }
     };
     let checked = partial.clone();
-    let summary = tokio::task::spawn_blocking(move || file::read(&checked)).await?;
+    let summary = tokio::task::spawn_blocking(move || file::read(&checked, Keep::Metadata)).await?;
     let summary = summary.with_context(|| format!("checking {}", partial.display()))?.summary;
     fs::rename(&partial, &args.file).with_context(|| format!("writing {}", args.file.display()))?;
     let folder = args.file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -99,6 +101,7 @@ async fn receive(mut backup: Backup, path: &Path) -> Result<u64> {
         .write(true)
         .create_new(true)
         .open(path)
+        .map(PacedFile::new)
         .with_context(|| format!("writing {}", path.display()))?;
     let mut bytes = 0;
     while let Some(chunk) = backup.next().await? {
@@ -107,6 +110,6 @@ async fn receive(mut backup: Backup, path: &Path) -> Result<u64> {
             .await?
             .with_context(|| format!("writing {}", path.display()))?;
     }
-    tokio::task::spawn_blocking(move || file.sync_all()).await??;
+    tokio::task::spawn_blocking(move || file.finish()).await??;
     Ok(bytes)
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use raft_backup::RestorePoint;
+use raft_backup::{Keep, RestorePoint};
 use trireme_backup::catalog::RestoreError;
 use trireme_backup::restore::{self, RecoveredState, Selection};
 use trireme_backup::{BackupTarget, Location, S3Args, location};
@@ -35,7 +35,7 @@ impl Source {
             return self.read_location(keyring).await;
         }
         // The name of an object looks like a prefix, and the right to read it does not include the right to list.
-        match file::open(&self.file, &self.s3).await {
+        match file::open(&self.file, &self.s3, Keep::All).await {
             Ok(backup) => self.of_backup(backup),
             Err(error) if may_be_object => match self.read_location(keyring).await {
                 Err(other) if matches!(other.downcast_ref(), Some(RestoreError::NoBackup)) => Err(error),
