@@ -1,5 +1,5 @@
 //! Cached forms of a stored object: what selectors read of it, its protobuf message, and both in other versions of its kind. Each
-//! is made once, when it is first needed, and kept beside the stored bytes.
+//! is made when it is first needed, and kept beside the stored bytes.
 
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
@@ -12,6 +12,7 @@ use panic_boundary::{Part, contain};
 use raft_state::Entry;
 use serde::Deserialize;
 
+use super::cached_message::CachedMessage;
 use super::codec::decode;
 use super::partial_decoder::decode_without_lists;
 
@@ -47,7 +48,7 @@ pub(super) struct VersionForms {
     /// The object in JSON, where it differs from the stored bytes.
     json: Option<Bytes>,
     /// Its protobuf message.
-    protobuf: OnceLock<Bytes>,
+    protobuf: OnceLock<CachedMessage>,
 }
 
 /// An object of which the labels alone are decoded.
@@ -150,13 +151,13 @@ pub(crate) fn json(kind: &Kind, entry: &Arc<Entry>) -> Bytes {
 
 /// An object's message in protobuf, without its envelope.
 pub(crate) fn message(kind: &'static Kind, entry: &Entry) -> Bytes {
-    let made = forms_of(kind, entry).protobuf.get_or_init(|| {
+    let encode = || {
         let object = decode(kind, entry).unwrap_or_default();
         let message = Schema::of(kind).map(|schema| protobuf::message(schema, &object)).unwrap_or_default();
         // Without its spare capacity, which may be as large as the message.
         message.into_boxed_slice().into()
-    });
-    made.clone()
+    };
+    forms_of(kind, entry).protobuf.get_or_init(|| CachedMessage::new(encode())).get(encode)
 }
 
 /// An object in protobuf, in its envelope.
