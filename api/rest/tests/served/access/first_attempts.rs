@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use api_json::{Value, json};
 use api_rest::Config;
+use api_rest::access::Audit;
 use futures::poll;
 use http::Method;
 use raft_state::store::Store;
 use tests_solo::FollowerStore;
 
+use super::audit::{Events, POLICY};
 use super::{DEFAULT, RBAC};
 use crate::server::Server;
 
@@ -235,4 +237,49 @@ async fn a_patch_of_an_outdated_object_is_applied_to_the_current_one() {
     scene.leader.put(&path, &json!({"metadata": {"name": "a"}, "data": {"one": "1"}})).await.ok();
     assert_eq!(scene.write("PATCH", "merge-patch+json", &path, &json!({"data": {"two": "2"}})).await, (200, 0));
     assert_eq!(scene.leader.get(&path).await.ok()["data"], json!({"one": "1", "two": "2"}));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_has_one_audit_event_even_when_it_restarts() {
+    let events = Arc::<Events>::default();
+    let audit = Audit { policy: Arc::new(POLICY.parse().unwrap()), log: Some(events.clone()), webhook: None };
+    let scene = Scene::new(|config| config.access.audit = Some(audit)).await;
+    events.0.lock().clear();
+    assert_eq!(scene.create("a").await, (201, 0));
+    scene.store.lag_at(scene.leader.store.snapshot());
+    scene.leader.delete(&format!("{RBAC}/namespaces/default/rolebindings/robot"), &json!({})).await.ok();
+    assert_eq!(scene.create("b").await.0, 403);
+
+    let outcome =
+        |event: &Value| json!([event["responseStatus"]["code"], event["annotations"]["authorization.k8s.io/decision"]]);
+    let outcomes: Vec<Value> = events.0.lock().iter().map(outcome).collect();
+    assert_eq!(outcomes, [json!([201, "allow"]), json!([403, "forbid"])]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_custom_object_asks_no_quorum_until_its_definition_changes() {
+    const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
+    const MERGE: &str = "application/merge-patch+json";
+    let versions = |maximum: u32| {
+        let schema = json!({"type": "object", "properties": {"size": {"type": "integer", "maximum": maximum}}});
+        json!([{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}])
+    };
+    let scene = scene_with_all_rights().await;
+    let names = json!({"plural": "widgets", "kind": "Widget"});
+    let spec = json!({"group": "example.com", "scope": "Namespaced", "names": names, "versions": versions(9)});
+    let crd = scene.leader.post(CRDS, &json!({"metadata": {"name": "widgets.example.com"}, "spec": spec})).await.ok();
+    let definition = format!("{CRDS}/widgets.example.com");
+    let status =
+        json!({"acceptedNames": crd["spec"]["names"], "conditions": [{"type": "Established", "status": "True"}]});
+    scene.leader.patch(&format!("{definition}/status"), MERGE, &json!({"status": status})).await.ok();
+
+    let widget = json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"}});
+    assert_eq!(scene.write("POST", "json", WIDGETS, &widget).await, (201, 0));
+    let path = format!("{WIDGETS}/a");
+    assert_eq!(scene.write("PATCH", "merge-patch+json", &path, &json!({"size": 5})).await, (200, 0));
+    scene.store.lag_at(scene.leader.store.snapshot());
+    scene.leader.patch(&definition, MERGE, &json!({"spec": {"versions": versions(5)}})).await.ok();
+    assert_eq!(scene.write("PATCH", "merge-patch+json", &path, &json!({"size": 6})).await.0, 422);
+    assert_eq!(scene.leader.get(&path).await.ok()["size"], 5);
 }
