@@ -268,11 +268,11 @@ cmd_test() { ## test [--quick] [arguments of cargo test]: the whole test suite, 
   export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
   if [ "${1:-}" = --quick ]; then test_quick "${@:2}"; return; fi
   # Downloads leave the processors to the build.
-  (test_tools "${test_packages[@]}"; export_tools --etcdctl) &
+  (test_tools "${test_packages[@]}"; export_tools --suite) &
   build
   wait $!
   test_tools "${test_packages[@]}"
-  export_tools --etcdctl
+  export_tools --suite
   wrap_rustc
   results=$(mktemp -d) idle=
   trap 'rm -rf "$results"; [ -z "$idle" ] || kill -- "-$idle" 2>/dev/null || true' EXIT
@@ -355,7 +355,7 @@ attempt() { say "$*"; "$@" || failed+=("$*"); }
 nightly_suite() {
   export TRIREME_BUILD_RELEASES=1
   test_tools "${test_packages[@]}"
-  export_tools --compose-plugin --s3 --peers etcd etcdctl etcdutl
+  export_tools --peers etcd etcdctl etcdutl
   attempt env TRIREME_TEST_{LONG,GO,CLIENTS}=1 {PROPTEST_RNG,TRIREME_DAMAGE}_SEED="$seed" TRIREME_UNDO_SEEDS="$seed..$((seed + 20))" ./x test
 }
 

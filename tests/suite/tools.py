@@ -188,9 +188,7 @@ def add_to_path(install: Callable[[], Path], last: bool = False) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--peers", nargs="+", choices=GO, help="also compile these with Go, unless TRIREME_PEERS is set")
-    parser.add_argument("--etcdctl", action="store_true", help="also compile etcdctl 3.7 with Go")
-    parser.add_argument("--s3", action="store_true", help="also install the S3 server SeaweedFS")
-    parser.add_argument("--compose-plugin", action="store_true", help="also provide `docker compose`, through DOCKER_CONFIG")
+    parser.add_argument("--suite", action="store_true", help="also what only `./x test` needs: etcd 3.7, an S3 server, `docker compose`")
     args = parser.parse_args()
     if shutil.which("micromamba"):
         for names, package in CONDA.items():
@@ -203,15 +201,17 @@ def main() -> None:
     if not shutil.which("dockerd") and os.geteuid() == 0:
         add_to_path(partial(cached, "debian-docker-engine", docker_engine))
     add_to_path(partial(python_with, PYTHON))
-    if args.s3:
+    if args.suite:
         add_to_path(partial(cached, "weed-4.18", partial(from_conda, ["weed"], "seaweedfs=4.18")))
-    if args.etcdctl:
         # Behind Debian's, which tests use too. Those that need this version search all of PATH for it.
-        add_to_path(partial(compiled, "etcdctl"), last=True)
+        for program in ("etcd", "etcdctl"):
+            add_to_path(partial(compiled, program), last=True)
     export("PATH", os.environ["PATH"])
     if args.peers and "TRIREME_PEERS" not in os.environ:
         export("TRIREME_PEERS", peers(args.peers))
-    if args.compose_plugin and (compose := shutil.which("docker-compose")):
+    # A user's own configuration may name the engine, so it stays in force.
+    has_docker_config = "DOCKER_CONFIG" in os.environ or (Path.home() / ".docker/config.json").exists()
+    if args.suite and not has_docker_config and (compose := shutil.which("docker-compose")):
         link(CACHE / "docker-config/cli-plugins/docker-compose", Path(compose))
         export("DOCKER_CONFIG", CACHE / "docker-config")
     # A release that is there and cannot be unpacked is an error.
