@@ -13,7 +13,12 @@ _INTENDED = {
         r"factor MultipleOf declared .* -> 201",
         r'"type": "string", "x-kubernetes-int-or-string": true.* other managedFields',
         r'^table .* ParamRef="&LabelSelector',
+        r"\| 20[01] accepted -> 422 \S+nodePort .* not in the valid range",
+        r"definitions = {} .* -> 201",
+        r'other managedFields .*"f:drivers": {}.* -> =\[\]$',
+        r"\| 422 \S+webhookClientConfig.service.name .* -> 422 \S+service.namespace ",
     ],
+    "a Service is validated before anything is allocated": [r"^create \| Service .*other field path .*nodePort \(Duplicate\).* -> 422"],
     "accepted by an earlier release": [r"^field selector \| (ReplicaSet .* status.replicas|PodCertificateRequest .* metadata.namespace)"],
     "Trireme's own roles": [r"^default objects .*trireme:.* extra ", r"SelfSubjectRulesReview .* -> status.nonResourceRules.*openid"],
     "one write in place of two": [
@@ -32,6 +37,7 @@ _INTENDED = {
 _GATED_FIELDS = (
     r"ontainers\[\d\].restartPolicy|hostnameOverride|fileKeyRef|clusterTrustBundle|podCertificate|preventPodSchedulingIfMissing"
     r"|extendedResourceName|sharedCounters|consumesCounters|perDeviceNodeSelection|(exactly|firstAvailable\[\d\]).capacity"
+    r"|distinctAttribute|bindingFailureConditions|consumedCapacity|extendedResourceClaimStatus|\.tolerance|Error\.errorCode"
 )
 # These count only if the reference is older than the release that Trireme follows.
 _CHANGED_SINCE_1_34 = {
@@ -50,6 +56,8 @@ _CHANGED_SINCE_1_34 = {
         rf"({_GATED_FIELDS}).* refuses what the reference accepts",
         r"\| 422 .*(valueFrom .* must specify one of|`perDeviceNodeSelection` is required).* -> 201",
         r"^watch \| (Pod|ResourceSlice) [^|]+\| create .* code=422.* -> code=201",
+        r"^update \| Pod .*sources.*other field path .* -> 422 .*clusterTrustBundle",
+        r"other field path .* -> 422 \S+constraints.*distinctAttribute",
         r'spec.volumes=absent -> .*"image": {',
         r"refuses what the reference accepts .*allocatedResourcesStatus",
         r"CSINode .* status=absent -> status={}$",
@@ -59,13 +67,21 @@ _CHANGED_SINCE_1_34 = {
     "validation, defaults and warnings": [
         r'^CRD schemas .*(k8s-(long|short)-name|"int32"}: 2147483648|set for items of type)',
         r"CSINode .*other cause type .* -> 422 spec.drivers\[0\].name \(Required",
-        r"other field path \| 422 (metadata.ownerReferences\.|scheduling.tolerations.tolerations|spec.nonResourceAttributes )",
+        r"other field path \| 422 (metadata.ownerReferences\.|scheduling.tolerations.tolerations|spec.(nonR|r)esourceAttributes )",
         r"PriorityLevelConfiguration .*other field path .* -> 422 spec.limited \(Forbidden",
         r"other field path .*updates to statefulset spec",
         r"other cause type .*startTime cannot be removed",
         r"ServiceCIDR [^|]+\| (unchanged|status) .*status.conditions",
         r"other managedFields \| \[0\].f:spec.f:resources.f:requests",
-        r'\[\] -> \["spec.externalIPs is deprecated',
+        r'\[\] -> \["spec.(externalIPs is deprecated|serviceAccountTokenInSecrets is unset)',
+        r"accepted -> 422 .*must not (have leading 0s|have bits set beyond|be an IPv4-mapped)",
+        r"Ingress .*service.name .*DNS-1035.* -> 20[01]",
+        r"other (cause type|field path) .* -> 422 .*\.(attacher|opaque.driver|type) \(Required",
+        r"^update \| (ResourceClaim\w*|StorageClass) .*other (cause type|field path) .* -> 422 \w+ \(Invalid",
+        r"\| Resource\w+ .*other (cause type|field path) \| 422 \S+(attributes\[|matchAttribute|name \(Duplicate)",
+        r"ResourceSlice .* spec.devices=null -> spec.devices=absent$",
+        r"^update \| CSINode .*allocatable.*field is immutable.* -> ",
+        r"^update \| Job .*other field path .*spec.template \(Invalid.* -> .*spec.template.spec \(Invalid",
     ],
     "columns and field selectors": [
         r"^table \| (CustomResourceDefinition|ServiceAccount) .* other column",
