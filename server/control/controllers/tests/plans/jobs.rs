@@ -366,3 +366,13 @@ fn orphan_pods_lose_the_tracking_finalizer() {
     assert_eq!(plans(&[pod("a"), ended(json!({}))]), ["a untracked"]);
     assert_eq!(plans(&[pod("a"), ended(json!({"managedBy": "example.com/other"}))]), [""; 0]);
 }
+
+#[test]
+fn pod_that_is_deleted_with_its_job_is_no_failure() {
+    let (key, mut object) = job(json!({}), json!({}));
+    object["metadata"]["deletionTimestamp"] = "2027-01-15T08:00:00Z".into();
+    object["metadata"]["finalizers"] = json!(["foregroundDeletion"]);
+    let plan = planned((key, object), &["a", "b terminating", "c Failed"]);
+    assert_eq!(shown(&plan), ["a untracked", "b untracked"]);
+    assert_eq!(written(&plan)["uncountedTerminatedPods"]["failed"], json!(["c"]));
+}

@@ -53,6 +53,10 @@ impl<'a> Job<'a> {
 
     /// Whether a pod has failed. A terminating one has, unless the replacement policy waits for its end.
     pub(super) fn has_failed(&self, pod: &Pod) -> bool {
+        // The garbage collector may delete the pod before or after it loses its finalizer. The count is the same.
+        if self.meta.waits_for_dependents() && pod.meta.deleting {
+            return false;
+        }
         pod.phase == Phase::Failed || (!self.awaits_terminating && pod.meta.deleting && pod.phase != Phase::Succeeded)
     }
 
