@@ -39,7 +39,8 @@ fn seeds_that_once_failed_have_no_findings() {
     // 2065040: a machine was removed before the entry that added it as a member was committed.
     // 1798692344938: nodes kept calling a removed member after the faults, so a rollout took too long.
     // 2000000012901: proportional scaling moved a pod between ReplicaSets, beyond maxSurge.
-    for seed in [5306, 7556, 1_000_780, 1_042_838, 2_065_040, 1_798_692_344_938, 2_000_000_012_901] {
+    // 2000000041792: the checker expected proportional scaling to spare available pods.
+    for seed in [5306, 7556, 1_000_780, 1_042_838, 2_065_040, 1_798_692_344_938, 2_000_000_012_901, 2_000_000_041_792] {
         assert_eq!(sweep_model(seed, 1, 1, None).failed, None, "replay it: ./x sim {seed}");
     }
 }

@@ -1,6 +1,5 @@
 //! Rolling updates: at every revision a Deployment has no more pods than `maxSurge` allows, and no fewer available pods
-//! than
-//! `maxUnavailable` allows.
+//! than `maxUnavailable` allows.
 //!
 //! Between two convergences the size moves between the sizes requested since the first: they are the bounds.
 
@@ -26,6 +25,7 @@ pub struct Deployments {
 
 #[derive(Default)]
 struct Deployment {
+    size: usize,
     smaller: usize,
     larger: usize,
     /// When it converged, and its size then; `None` while it does not match its spec.
@@ -71,6 +71,11 @@ impl Deployments {
             // Sizes that were requested earlier no longer bound it.
             (deployment.smaller, deployment.larger) = (settled, settled);
         }
+        if deployment.converged.is_none() {
+            // As in Kubernetes, scaling down during a rollout shrinks ReplicaSets in proportion, whichever has the available pods.
+            deployment.smaller = deployment.smaller.saturating_sub(deployment.size.saturating_sub(size));
+        }
+        deployment.size = size;
         deployment.smaller = deployment.smaller.min(size);
         deployment.larger = deployment.larger.max(size);
         deployment.has_converged |= is_converged;
