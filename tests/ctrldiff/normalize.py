@@ -14,8 +14,10 @@ Snapshot = dict[str, list[Fields]]
 """Objects by KIND/NAME. Those with the same `generateName` share an entry."""
 
 _PATTERNS = [
+    # A CronJob's scheduled midnight is compared, so it is hidden from the pattern of times.
+    (re.compile(r'((?:lastScheduleTime|scheduled-timestamp)": "[\d-]+)T00:00:00Z'), r"\1"),
     (re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"), "UID"),
-    (re.compile(r"\d{4}-\d\d-\d\dT(?!00:00:00)[\d:.]+Z"), "TIME"),  # Midnight is a CronJob's scheduled time.
+    (re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z"), "TIME"),
     (re.compile(r"\b10\.\d+\.\d+\.\d+"), "IP"),
     (re.compile(r"(?<=-)[bcdfghj-np-tv-xz24-9]{5}\b"), "*"),
     (re.compile(r"(?<=exceeded quota)[^\"]*"), ""),  # The usage depends on the order of parallel requests.
