@@ -12,8 +12,9 @@ fn endpoints(addresses: &[std::net::SocketAddr], scheme: &str) -> (String, Strin
     ("ETCDCTL_ENDPOINTS".to_owned(), urls.join(","))
 }
 
-/// Runs scripts on a new etcd and on a new store, and compares their output with the recorded one.
-async fn check(scripts: &[&str]) {
+/// Runs scripts on a new etcd and on a new store, and compares their output with the recorded one. They call all of
+/// Trireme's members, and `etcd_members` of etcd's.
+async fn check(scripts: &[&str], etcd_members: usize) {
     let Some(etcdctl) = etcd::binary("etcdctl") else {
         tests_skip::skip("etcdctl 3.7 is neither in TRIREME_PEERS nor on the path");
         return;
@@ -25,7 +26,7 @@ async fn check(scripts: &[&str]) {
         Some(binary) => {
             let peer = Etcd::start(&binary, None).expect("etcd");
             peer.wait_until_healthy().await.expect("etcd");
-            let environment = vec![endpoints(&peer.addresses(), "http")];
+            let environment = vec![endpoints(&peer.addresses()[..etcd_members], "http")];
             let client = Etcdctl { name: "etcd", binary: etcdctl.clone(), environment };
             for script in &scripts {
                 if std::env::var_os("TRIREME_RECORD").is_some() {
@@ -47,13 +48,14 @@ async fn check(scripts: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn etcdctl_prints_the_same_as_with_etcd() {
-    check(&["commands.txt"]).await;
+    check(&["commands.txt"], 3).await;
 }
 
 /// The gateway's script comes first: its answers hold revisions, and here creating users takes revisions too.
 #[tokio::test(flavor = "multi_thread")]
 async fn json_gateway_and_users_answer_as_etcds() {
-    check(&["gateway.txt", "users.txt"]).await;
+    // A member of etcd that lags by one entry refuses a token that another has just issued.
+    check(&["gateway.txt", "users.txt"], 1).await;
 }
 
 /// Debian's etcdctl, linked under that name in a folder: `etcdctl-3.4` in the folder of `TRIREME_PEERS`, or the one on the path.
