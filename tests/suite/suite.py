@@ -59,10 +59,14 @@ def step(name: str, command: list[str]) -> None:
     crashed = re.findall(r"process didn't exit successfully: `(\S+).*(\(signal: .*\))", output)
     for program, signal in crashed:
         results.record("failed", Path(program).name, f"{name} {signal}")
+    # The checkers of chaos, each with its first anomaly.
+    anomalies = re.findall(r"^BAD (\S+) .*\n +(.+)", output, re.MULTILINE) if code else []
+    for checker, anomaly in anomalies:
+        results.record("failed", name, f"{checker}: {anomaly}")
     passed = sum(counts) - len({result.test for result in recorded}) if counts else int(not code and not recorded)
     for _ in range(passed):
         results.record("passed", name)
-    if code and not (failed or crashed or any(result.outcome == "failed" for result in recorded)):
+    if code and not (failed or crashed or anomalies or any(result.outcome == "failed" for result in recorded)):
         results.record("failed", name, f"exit code {code}")
     print(f"trireme: {name}: {'FAILED' if code else 'done'} after {time.monotonic() - begun:.0f} s", flush=True)
 

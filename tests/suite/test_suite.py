@@ -56,6 +56,10 @@ class Report(unittest.TestCase):
                 found, lines = self.report(command, ci=ci)
                 self.assertEqual((found, lines[-1]), (code, counts), command)
 
+    def test_the_report_names_an_anomaly_of_chaos(self):
+        command = r"printf 'ok  set   all there\nBAD alive  no master ends\n      m1 exited\n1 anomalies\n'; exit 1"
+        self.assertEqual(self.report(command, ci=True), (1, ["FAILED: a step: alive: m1 exited", "0 passed, 1 failed, 0 skipped"]))
+
     def test_an_allowed_skip_leaves_ci_green(self):
         code, lines = self.report("./some-1f --exact passes may_skip", ci=True)
         self.assertEqual((code, lines[-1]), (0, "1 passed, 0 failed, 1 skipped"))
