@@ -521,7 +521,7 @@ cmd_chaos() { ## chaos [nodes|release] [--lasting ROUNDS] [--minutes M] [--maste
   TRIREME_BIN=${TRIREME_BIN:-$here/target/debug/trireme} exec "$here/target/debug/chaos" "$@"
 }
 
-cmd_conformance() { ## conformance [api|workloads|nodes|network|beyond|FILE] [--dir D] [--kubeconfig F] [--jobs N] [--kill-leader SECONDS] [--results D]: Kubernetes' own tests against the cluster that is up
+cmd_conformance() { ## conformance [all|api|workloads|nodes|network|beyond|FILE] [--dir D] [--kubeconfig F] [--jobs N] [--kill-leader SECONDS] [--results D]: Kubernetes' own tests against the cluster that is up
   tests/conformance/run.sh "$@"; }
 
 cmd_charts() { ## charts FOLDER [PORT]: the Helm charts of PostgreSQL, Redis and Prometheus, from install to the death of a node

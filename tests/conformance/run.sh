@@ -22,7 +22,7 @@ done
 [[ $jobs =~ ^[1-9][0-9]*$ && $kill_every_s =~ ^[0-9]+$ ]] || die "--jobs and --kill-leader take numbers"
 [ -z "$kubeconfig" ] || [ "$kill_every_s" = 0 ] || die "--kill-leader needs a local cluster (--dir), not --kubeconfig"
 [ ! -f "$here/$list.txt" ] || list=$here/$list.txt
-[ -f "$list" ] || die "$list is neither a file nor one of: api, workloads, nodes, network, beyond"
+[ -f "$list" ] || [ "$list" = all ] || die "$list is neither a file nor one of: all, api, workloads, nodes, network, beyond"
 kubeconfig=$(realpath -m "${kubeconfig:-$dir/kubeconfig}")
 kubectl=$(command -v kubectl) || die "kubectl is not installed"
 "$kubectl" --kubeconfig "$kubeconfig" get --raw /readyz >/dev/null || die "no cluster answers: start one with ./x up"
@@ -57,7 +57,12 @@ kill_leaders() {
   done
 }
 
-names=$(cut -f 1 "$list" | grep -nvE '^(#|$)') || die "$list names no test"
+list_names() {
+  if [ -f "$list" ]; then cut -f 1 "$list"
+  else "$e2e_test" --list-tests | sed -nE 's/^.*\.go:[0-9]+: (.*\[Conformance\].*)/\1/p'; fi
+}
+
+names=$(list_names | grep -nvE '^(#|$)') || die "$list names no test"
 mkdir -p "$results"
 : >"$results/results.tsv"
 [ "$kill_every_s" = 0 ] || exec 3> >(kill_leaders)

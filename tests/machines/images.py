@@ -87,9 +87,10 @@ def suite_tools(root):
     install("bash wget", root)
     for tool in ("printenv", "nsenter"):
         shutil.copy(shutil.which(tool), root / "bin")
-    (root / "bin/sh").symlink_to("bash")
-    for folder in ("mnt", "opt", "srv", "var/lib", "var/log", "var/tmp"):
+    for folder in ("mnt", "opt", "srv", "usr/local/bin", "var/lib", "var/log", "var/tmp"):
         (root / folder).mkdir(parents=True, exist_ok=True)
+    # First in PATH. /bin/sh stays busybox's, whose error messages a test expects.
+    (root / "usr/local/bin/sh").symlink_to("/bin/bash")
     (root / "var/tmp").chmod(0o1777)
 
 
