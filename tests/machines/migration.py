@@ -406,7 +406,7 @@ class Migration:
 
     def move_out(self) -> None:
         said = self.machines.attempt("cp", self.command("trireme export")).stderr
-        check("the others would go on taking writes" in said, said)
+        check("the others would keep accepting writes" in said, said)
         with self.unnoticed("moving out"):
             for name in ("m3", "m2"):
                 self.on(name, next(it for it in self.commands if it == "trireme uninstall\n"))

@@ -66,7 +66,7 @@ impl NodeConfig {
             return Err("member ids begin at 1".to_owned());
         }
         if self.id == 0 && self.peers.is_empty() && self.initial_members.is_empty() {
-            return Err("this member has no id, and nobody to ask for one".to_owned());
+            return Err("this member has no id, and no member to join".to_owned());
         }
         if self.peer_listen.port() == 0 && self.tls.borrow().external.is_none() {
             return Err("the peer port must be known to the others, so it cannot be 0".to_owned());

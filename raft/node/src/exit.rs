@@ -20,7 +20,7 @@ impl Exit {
 
     /// Ends the process, with the reason in the log.
     pub(crate) fn now(&self, why: &str) {
-        tracing::error!("this member cannot go on: {why}");
+        tracing::error!("this member cannot continue: {why}");
         (self.0)(why);
     }
 }

@@ -52,7 +52,7 @@ impl Fence {
     pub(crate) fn fence(&self, why: &str) {
         if let Err(error) = set(&self.folder, why) {
             // It ends all the same, and is found out again after its next start.
-            tracing::error!("writing down that this member is fenced: {error}");
+            tracing::error!("recording that this member is fenced: {error}");
         }
         self.exit.now(&format!("it is fenced: {why}"));
     }

@@ -245,7 +245,7 @@ impl Node {
         }
         let reader = self.context.reader.clone();
         if let Err(e) = tokio::task::spawn_blocking(move || reader.flush()).await {
-            tracing::warn!("bringing the state to the disk: {e}");
+            tracing::warn!("flushing the state to disk: {e}");
         }
         self.stop_threads().await;
         tracing::info!(id = self.id(), "this member has stopped");
@@ -325,7 +325,7 @@ impl Node {
                 Ok(()) => return,
                 Err(_) if tokio::time::Instant::now() < deadline => {}
                 Err(_) => {
-                    tracing::warn!("nobody took leadership over in time");
+                    tracing::warn!("the leadership transfer timed out");
                     return;
                 }
             }

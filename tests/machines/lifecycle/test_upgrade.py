@@ -37,7 +37,7 @@ class Upgrade(InstallationCase):
 
     def what_is_wrong_changes_nothing(self):
         masters = [self.on(name, "pgrep trireme") for name in self.machines.addresses]
-        self.fails("m1", "trireme upgrade /etc/passwd", "no binary")
+        self.fails("m1", "trireme upgrade /etc/passwd", "not a binary")
         self.fails("m2", "trireme upgrade /bin/true", "the first master has it")
         self.on("m1", "openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out /tmp/other.key")
         self.fails("m1", f"trireme upgrade --key=/tmp/other.key {NEW}", "nothing was changed", "does not have this upgrade key")

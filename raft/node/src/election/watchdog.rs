@@ -130,7 +130,7 @@ impl Watchdog {
             let raft = raft.clone();
             self.handover.spawn(async move { drop(raft.trigger().transfer_leader(to).await) });
         } else if let Some(near) = flapping {
-            self.hand_across(context, near, "links to a majority fail again and again");
+            self.hand_across(context, near, "links to a majority keep failing");
         } else if !std::mem::replace(&mut self.has_tried, true) {
             let reached = voters.into_keys().filter(|id| matched(now, *id) > now.local_committed);
             self.hand_across(context, reached.collect(), "no quorum gets this leader's entries");

@@ -179,7 +179,7 @@ impl Lessor {
             let commands = due.iter().map(|(id, grant)| Command::LeaseExpire { id: *id, grant: *grant, epoch: number });
             let outcomes = store.propose(commands.collect(), (Instant::now() + PROPOSE_TIMEOUT).into_std()).await;
             if let Err(error) = outcomes {
-                tracing::debug!(%error, "expiries of leases have no outcome yet");
+                tracing::debug!(%error, "lease expirations are not committed yet");
             }
             // An error: the lease epoch is over.
             let _ = settled.send(due.into_iter().map(|(id, _)| id).collect());

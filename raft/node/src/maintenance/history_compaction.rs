@@ -49,7 +49,7 @@ async fn propose(store: Arc<dyn Store>, revision: Revision, timeout: Duration) {
             [Outcome::Compacted { revision }] => tracing::info!(revision, "history is compacted"),
             // Nothing was written since the last compaction.
             [Outcome::Refused(Refusal::BadCompaction { .. })] => {}
-            other => tracing::warn!("compaction came to {other:?}"),
+            other => tracing::warn!("unexpected result of a compaction: {other:?}"),
         },
         Err(e) => tracing::warn!("compaction failed: {e}"),
     }

@@ -59,7 +59,7 @@ impl Scrubber {
                     if Error::is_damage_in(&error) {
                         self.damage.report(format!("found by the scrub: {error}"));
                     } else {
-                        tracing::error!("the scrub was broken off: {error}");
+                        tracing::error!("the scrub was interrupted: {error}");
                     }
                 }
             }
@@ -88,7 +88,7 @@ impl Scrubber {
             state.scrub(&mut scrub, PIECE_BYTES);
             if scrub.is_complete && scrub.hash != state.expected_scrub_hash() {
                 let detail =
-                    format!("what lives in it has hash {:032x}, not {:032x}", scrub.hash, state.expected_scrub_hash());
+                    format!("its live keys have hash {:032x}, not {:032x}", scrub.hash, state.expected_scrub_hash());
                 return Err(Error::Damaged { what: "the state in memory", detail });
             }
             Ok((scrub.bytes - before, scrub.is_complete))

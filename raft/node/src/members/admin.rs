@@ -33,7 +33,7 @@ pub enum AdminError {
     #[error("{0}")]
     Refused(String),
     /// No leader carried it out before the deadline. It may still be carried out.
-    #[error("not done in time, and it may still be: {0}")]
+    #[error("timed out, but the change may still complete: {0}")]
     DeadlineExceeded(String),
     /// This member is stopping.
     #[error("this member is stopping")]
@@ -87,7 +87,7 @@ impl AdminClient {
     pub(crate) async fn status(&self, deadline: Instant) -> Result<ClusterStatus, AdminError> {
         match self.request(Order::Status(true), deadline).await? {
             Answer::Status(status) => Ok(status_from(status)),
-            other => Err(AdminError::Refused(format!("an answer to another question: {other:?}"))),
+            other => Err(AdminError::Refused(format!("unexpected response: {other:?}"))),
         }
     }
 
@@ -109,7 +109,7 @@ impl AdminClient {
         let outcomes = store.propose(vec![Command::AllocateMemberId], deadline.into_std()).await;
         match outcomes.as_deref() {
             Ok([Outcome::MemberIdAllocated { id }]) => Ok(*id),
-            Ok(other) => Err(AdminError::Refused(format!("minting an id came to {other:?}"))),
+            Ok(other) => Err(AdminError::Refused(format!("unexpected result of allocating an id: {other:?}"))),
             Err(e) => Err(AdminError::DeadlineExceeded(e.to_string())),
         }
     }
@@ -159,7 +159,9 @@ impl AdminClient {
         match tokio::time::timeout_at(deadline, status.wait_for(reached)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(AdminError::Stopping),
-            Err(_) => Err(AdminError::DeadlineExceeded("the order is in the log, and autopilot is at it".to_owned())),
+            Err(_) => {
+                Err(AdminError::DeadlineExceeded("the request is committed, and autopilot is applying it".to_owned()))
+            }
         }
     }
 
@@ -192,7 +194,7 @@ impl AdminClient {
     /// Sends a request to the leader until it is carried out or refused.
     async fn request(&self, order: Order, deadline: Instant) -> Result<Answer, AdminError> {
         let mut leader = self.leader.clone();
-        let mut obstacle = "nobody leads".to_owned();
+        let mut obstacle = "there is no leader".to_owned();
         loop {
             let view = leader.borrow_and_update().clone();
             let attempt = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);

@@ -82,7 +82,7 @@ impl AdminHandler {
     /// What the status says of a member in words.
     fn note(&self, view: &ClusterView, id: u64) -> String {
         if self.peers.stored_logs.is_rolled_back(id) {
-            return "its disk went back in time: it begins anew under another id".to_owned();
+            return "its disk went back in time: it rejoins with a new id".to_owned();
         }
         kind_change::promotion_blocker(view, &self.policy, id).unwrap_or_default()
     }
@@ -237,7 +237,7 @@ async fn verify_addresses(peers: &Arc<Peers>, known: &Address, started: &pb::Mem
     }
     if now.peer != known.peer && !answers_at(peers, started.id, &known.peer).await {
         if !answers_at(peers, started.id, &now.peer).await {
-            return Err(format!("it is not reached at {}: say where with --advertise-peer", now.peer));
+            return Err(format!("it is unreachable at {}: set its address with --advertise-peer", now.peer));
         }
         verified.peer = now.peer;
     }

@@ -22,7 +22,7 @@ pub(crate) async fn form_cluster(raft: Raft, members: BTreeMap<u64, Address>) {
         return;
     }
     match raft.initialize(members).await {
-        Ok(()) => tracing::info!("a new cluster begins"),
+        Ok(()) => tracing::info!("created a new cluster"),
         // This member has a log already, or another one was faster.
         Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
         Err(e) => tracing::error!("forming the cluster: {e}"),

@@ -121,7 +121,7 @@ pub(crate) async fn rejoin(config: &NodeConfig, known: &Identity, peers: &Peers)
             round.log_errors();
             if begun.elapsed() >= STUCK_AFTER {
                 tracing::error!(
-                    "no majority of masters takes this member in, and its data stay where they are: start the others; if most of them have lost their data or went back in time too, `trireme cluster recover` makes a new cluster of the one that has most"
+                    "no majority of masters admits this member, so its data is left unchanged: start the others; if most of them have lost their data or went back in time too, `trireme cluster recover` makes a new cluster of the one that has most"
                 );
             }
         }
@@ -165,13 +165,13 @@ impl HelloRound {
         for (address, id) in self.in_cluster() {
             match request_id(config, known, peers, id.unwrap_or(0), address).await {
                 Ok(member) => {
-                    tracing::info!(member, "this folder has no past to go on from: taken in under a new id");
+                    tracing::info!(member, "this data directory has no usable state: joined with a new id");
                     return Ok(Some(Identity { member, ..known.clone() }));
                 }
                 Err(why) if why.code() == Code::PermissionDenied => {
                     return Err(io::Error::new(io::ErrorKind::PermissionDenied, why.message()));
                 }
-                Err(why) => tracing::info!("{address} does not take this member in yet: {}", why.message()),
+                Err(why) => tracing::info!("{address} has not admitted this member yet: {}", why.message()),
             }
         }
         Ok(None)

@@ -61,7 +61,7 @@ fn refusal(view: &ClusterView, policy: &Autopilot, name: &str) -> String {
     }
     let fresh = voters.iter().filter(|id| view.is_fresh(**id, policy)).count();
     format!(
-        "{fresh} of {} voters answer, too few to go on without {name}: start or remove the others, or add masters (trireme cluster add) first",
+        "{fresh} of {} voters answer, too few to continue without {name}: start or remove the others, or add masters (trireme cluster add) first",
         voters.len()
     )
 }

@@ -69,7 +69,10 @@ pub(crate) async fn watch(
         for (other, address) in others(members, &configured, headers.id) {
             let answer = hello(&peers, &headers.cluster, headers.id, 0, other, &address).await;
             if answer.is_ok_and(|answer| answer.removed) {
-                tracing::error!(id = headers.id, "this member was removed from the cluster; its id is over for good");
+                tracing::error!(
+                    id = headers.id,
+                    "this member was removed from the cluster; its id cannot be used again"
+                );
                 is_removed.store(true, Ordering::Release);
                 return;
             }

@@ -41,7 +41,7 @@ pub enum RestoreError {
     #[error("{0} exists: a restore never overwrites anything")]
     Exists(PathBuf),
     /// A value cannot be decrypted with the given keys.
-    #[error("the value of {key} does not open with the keys given: they are not those of the cluster that it is from")]
+    #[error("the value of {key} cannot be decrypted: the given keys belong to another cluster")]
     Unsealable {
         /// The key of the value.
         key: String,

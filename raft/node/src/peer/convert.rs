@@ -108,7 +108,7 @@ pub(crate) fn membership_from_pb(membership: &pb::Membership) -> Result<Membersh
     if voters.is_empty() && members.is_empty() {
         return Ok(Membership::default());
     }
-    Membership::new(voters, members).map_err(|e| Status::invalid_argument(format!("a membership that is none: {e}")))
+    Membership::new(voters, members).map_err(|e| Status::invalid_argument(format!("invalid membership: {e}")))
 }
 
 pub(crate) fn entry_to_pb(entry: &Entry) -> pb::Entry {

@@ -58,7 +58,7 @@ impl MessageHeaders {
 pub(crate) fn check_cluster(ours: &str, protocol: u32, cluster: &str) -> Result<(), Status> {
     if protocol != PROTOCOL_VERSION {
         return Err(Status::failed_precondition(format!(
-            "peer protocol version {protocol} is not spoken here, only {PROTOCOL_VERSION}"
+            "peer protocol version {protocol} is not supported, only {PROTOCOL_VERSION}"
         )));
     }
     if cluster != ours {
@@ -87,7 +87,7 @@ mod tests {
             assert_eq!(status.code(), tonic::Code::FailedPrecondition);
             assert_eq!(status.message(), expected);
         };
-        check(&|h| h.protocol = 7, "peer protocol version 7 is not spoken here, only 1");
+        check(&|h| h.protocol = 7, "peer protocol version 7 is not supported, only 1");
         check(&|h| h.cluster = "c2".to_owned(), "this member belongs to cluster c1, not to c2");
         check(&|h| h.to = 3, "this is member 2, not 3");
         check(&|h| h.from = 9, "member 9 was removed from this cluster");

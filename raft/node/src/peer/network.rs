@@ -62,7 +62,7 @@ impl SentSnapshotCheck {
                     Err(error) => self.damage.report(format!("its snapshot is damaged: {error}")),
                 }
             }
-            TransferError::Peer(status) => tracing::warn!("sending a snapshot broke off: {status}"),
+            TransferError::Peer(status) => tracing::warn!("sending a snapshot failed: {status}"),
         }
     }
 }
@@ -154,7 +154,7 @@ impl PeerNetwork {
                 if self.peers.has_lost_entries(self.peer, leader, log_id.index) =>
             {
                 let what = format!(
-                    "the disk of the member at {} went back in time: it has lost entries that it had stored, and is left alone until it begins anew under another id",
+                    "the disk of the member at {} went back in time: it has lost entries that it had stored, and is left alone until it rejoins with a new id",
                     self.address
                 );
                 self.peers.stored_logs.set_rolled_back(self.peer);
@@ -254,8 +254,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let response = network.client(network.lane)?.append(requests).await.map_err(|s| network.unreachable(&s))?;
             let answers = response.into_inner().map(move |answer| {
                 let answer = answer.map_err(|s| network.unreachable(&s))?;
-                let leader =
-                    leader.get().ok_or_else(|| network.unreachable(&Status::internal("an answer to nothing")))?;
+                let leader = leader
+                    .get()
+                    .ok_or_else(|| network.unreachable(&Status::internal("a response without a request")))?;
                 network.take_answer(answer, *leader)
             });
             Ok(answers.boxed())
@@ -301,7 +302,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             }
             // `Unreachable` in any case, which openraft tries again: other errors would end the Raft core, while this
             // member may still be needed.
-            sent.map_err(|_| StreamingError::Unreachable(Unreachable::from_string("the snapshot did not get through")))
+            sent.map_err(|_| StreamingError::Unreachable(Unreachable::from_string("the snapshot transfer failed")))
         };
         tokio::select! {
             biased;

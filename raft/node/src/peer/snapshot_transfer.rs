@@ -145,7 +145,7 @@ fn list(folder: &Path) -> io::Result<Vec<pb::SnapshotFile>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        let name = entry.file_name().into_string().map_err(|_| io::Error::other("a file name that is no text"))?;
+        let name = entry.file_name().into_string().map_err(|_| io::Error::other("a file name is not valid UTF-8"))?;
         names.push(name);
     }
     names.sort();
@@ -210,7 +210,7 @@ impl SnapshotReceiver {
 
     /// Takes an offer, and returns how many bytes of each file are here already.
     pub(crate) async fn offer(&self, meta: Option<&pb::SnapshotMeta>) -> Result<Vec<u64>, Status> {
-        let meta = meta.ok_or_else(|| Status::invalid_argument("an offer of nothing"))?.clone();
+        let meta = meta.ok_or_else(|| Status::invalid_argument("the snapshot offer is empty"))?.clone();
         if let Some(file) = meta.files.iter().find(|f| !is_file_name(&f.name)) {
             return Err(Status::invalid_argument(format!("{:?} names no file of a snapshot", file.name)));
         }
@@ -248,7 +248,7 @@ impl SnapshotReceiver {
                 chunk = chunks.next() => chunk.transpose(),
             }
         };
-        let first = next().await?.ok_or_else(|| Status::invalid_argument("a snapshot of nothing"))?;
+        let first = next().await?.ok_or_else(|| Status::invalid_argument("the snapshot stream is empty"))?;
         let from = headers.check(first.header.as_ref())?;
         let vote = convert::vote_from_pb(first.leader.as_ref())?;
         let Some(meta) = first.meta.filter(|meta| offered.as_ref() == Some(meta)) else {
@@ -257,7 +257,7 @@ impl SnapshotReceiver {
         while let Some(chunk) = next().await? {
             headers.check(chunk.header.as_ref())?;
             let file = meta.files.get(chunk.file as usize);
-            let name = file.ok_or_else(|| Status::invalid_argument("a chunk of no file"))?.name.clone();
+            let name = file.ok_or_else(|| Status::invalid_argument("a chunk names an unknown file"))?.name.clone();
             let path = self.partial().join(&name);
             run_blocking(move || write_chunk(&path, &chunk))
                 .await

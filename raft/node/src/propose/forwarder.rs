@@ -87,7 +87,7 @@ impl Forwarder {
         let forwarder = Self { proposals, results: results.clone(), unanswered: unanswered.clone() };
         tokio::spawn(async move {
             if let Err(status) = forward(&peers, leader, &address, queue, &pending, &results, &unanswered).await {
-                tracing::debug!(leader, "forwarding to the leader broke off: {status}");
+                tracing::debug!(leader, "forwarding to the leader failed: {status}");
             }
             let mut unanswered = unanswered.lock();
             unanswered.is_broken = true;

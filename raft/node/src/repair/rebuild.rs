@@ -68,14 +68,14 @@ pub(crate) async fn rejoin(
     why: &str,
 ) -> Result<(), OpenError> {
     if config.initial_members.len() < 2 && config.peers.is_empty() {
-        let advice = "there is no other member to rebuild it from; restore a backup into an empty folder";
+        let advice = "there is no other member to rebuild it from; restore a backup into an empty directory";
         return Err(OpenError::Fenced(format!("{why}; {advice}")));
     }
     if is_simulated() {
         // Simulated disks are never damaged, so this is a finding of the simulation.
         return Err(OpenError::Fenced(why.to_owned()));
     }
-    tracing::error!("this member is fenced: {why}; it serves nothing until the others take it in anew");
+    tracing::error!("this member is fenced: {why}; it serves nothing until it has rejoined");
     let (folder, reason, configured) = (config.data_dir.clone(), why.to_owned(), config.cluster_id.clone());
     let (lock, cluster) = run_blocking(move || {
         let lock = DataFolder::lock(&folder)?;

@@ -49,7 +49,7 @@ impl StepDown {
         loop {
             let step = match self.admin.status(Instant::now() + TIMEOUT).await {
                 Ok(status) => next_step(self.admin.id, &status, &self.policy),
-                Err(_) => NextStep::Stay("nobody leads"),
+                Err(_) => NextStep::Stay("there is no leader"),
             };
             match step {
                 NextStep::Leave => match self.admin.step_down(Instant::now() + TIMEOUT).await {
@@ -68,7 +68,7 @@ impl StepDown {
                 NextStep::Stay(obstacle) => {
                     if reminded.is_none_or(|at| at.elapsed() > REMIND_EVERY) {
                         tracing::error!(
-                            "this member is damaged ({why}), and goes on until it can be rebuilt: {obstacle}"
+                            "this member is damaged ({why}), and keeps running until it can be rebuilt: {obstacle}"
                         );
                         reminded = Some(Instant::now());
                     }
@@ -97,15 +97,13 @@ fn next_step(id: u64, status: &ClusterStatus, policy: &Autopilot) -> NextStep {
     if status.leader == id {
         return match others.iter().max_by_key(|m| m.matched_index) {
             Some(successor) => NextStep::TransferLeadership(successor.member.id),
-            None => {
-                NextStep::Stay("no other voter has what it has: add masters, or restore a backup into a new cluster")
-            }
+            None => NextStep::Stay("no other voter has its data: add masters, or restore a backup into a new cluster"),
         };
     }
     let votes = voters.clone().any(|m| m.member.id == id);
     match !votes || others.len() >= quorum {
         true => NextStep::Leave,
-        false => NextStep::Stay("the other voters that live are no quorum without it"),
+        false => NextStep::Stay("the other live voters are too few for a quorum"),
     }
 }
 

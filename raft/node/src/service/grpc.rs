@@ -27,7 +27,7 @@ pub(crate) struct PeerService {
 
 impl PeerService {
     fn handlers(&self) -> Result<&PeerHandlers, Status> {
-        self.handlers.get().ok_or_else(|| Status::unavailable("this member has not begun"))
+        self.handlers.get().ok_or_else(|| Status::unavailable("this member has not started"))
     }
 }
 

@@ -223,7 +223,7 @@ impl PeerHandlers {
             && let Some(why) = check_rollback(request.entries, stored)
         {
             logs.set_rolled_back(from);
-            self.admin.peers.log_refusal(from, &format!("member {from} begins anew under another id: {why}"));
+            self.admin.peers.log_refusal(from, &format!("member {from} rejoins with a new id: {why}"));
         }
         let membership = metrics.membership_config.membership();
         let is_committed = metrics.committed_membership_config.membership().nodes().next().is_some();
@@ -300,7 +300,7 @@ impl PeerHandlers {
     ) -> Result<Response<pb::AdministerResponse>, Status> {
         let header = self.headers().to(self.sender(&request, request.get_ref().header.as_ref())?);
         let request = request.into_inner();
-        let order = request.order.ok_or_else(|| Status::invalid_argument("an order of nothing"))?;
+        let order = request.order.ok_or_else(|| Status::invalid_argument("the admin request is empty"))?;
         let result = Some(self.admin.handler.handle(order).await);
         Ok(Response::new(pb::AdministerResponse { header, result }))
     }

@@ -213,7 +213,7 @@ fn serve(
     });
     tokio::spawn(async move {
         if let Err(e) = serving.await {
-            tracing::error!("the peer port broke: {e}");
+            tracing::error!("the peer port failed: {e}");
         }
     });
 }

@@ -255,9 +255,8 @@ impl Applier {
             Payload::Blank => {}
             Payload::Membership(changed) => membership = Some(StoredMembership::new(Some(entry.log_id), changed)),
             Payload::Normal(commands) => {
-                let parts = payload::split(commands.0).ok_or_else(|| {
-                    io::Error::new(io::ErrorKind::InvalidData, "an entry that is no list of proposals")
-                })?;
+                let parts = payload::split(commands.0)
+                    .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "an entry is not a list of proposals"))?;
                 for part in parts {
                     let stamped: Vec<SequencedCommand> = codec::decode("a proposal", &part)?;
                     proposals.push(stamped);
@@ -324,7 +323,7 @@ impl Applier {
     fn install(&mut self, checkpoint: Checkpoint) -> io::Result<()> {
         let started = Instant::now();
         let examined =
-            checkpoint.take_verified().ok_or_else(|| io::Error::other("a snapshot that nobody has checked"))?;
+            checkpoint.take_verified().ok_or_else(|| io::Error::other("the snapshot has not been verified"))?;
         let (state, applied) = self.storage.install(checkpoint.path(), examined)?;
         let position = decode_applied(&applied)?;
         self.membership_hash = membership_hash(&position.last_membership);

@@ -104,7 +104,7 @@ impl StateReader {
     pub(crate) fn flush(&self) {
         let storage = self.history.0.read().clone();
         if let Some(Err(e)) = storage.map(|storage| storage.flush()) {
-            tracing::warn!("bringing the state to the disk: {e}");
+            tracing::warn!("flushing the state to disk: {e}");
         }
     }
 

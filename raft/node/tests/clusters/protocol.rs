@@ -38,7 +38,7 @@ async fn messages_with_a_wrong_header_are_refused() {
     let mut client = client(&cluster, MASTERS_GROUP).await;
     let good = Header { protocol: PROTOCOL_VERSION, cluster: "test".to_owned(), from: 2, to: 1 };
     for (header, reason) in [
-        (Header { protocol: 99, ..good.clone() }, "peer protocol version 99 is not spoken here, only 1"),
+        (Header { protocol: 99, ..good.clone() }, "peer protocol version 99 is not supported, only 1"),
         (Header { cluster: "x".to_owned(), ..good.clone() }, "this member belongs to cluster test, not to x"),
         (Header { to: 5, ..good.clone() }, "this is member 1, not 5"),
     ] {

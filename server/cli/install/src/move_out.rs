@@ -47,7 +47,7 @@ async fn check_last(api: String) -> Result<()> {
     let names: Vec<String> = members.into_iter().map(|member| member.name).collect();
     ensure!(
         names.len() == 1,
-        "the masters are {}, and the others would go on taking writes: run `trireme cluster remove NAME` for all but this one",
+        "the masters are {}, and the others would keep accepting writes: run `trireme cluster remove NAME` for all but this one",
         names.join(", ")
     );
     Ok(())

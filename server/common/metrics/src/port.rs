@@ -40,7 +40,7 @@ impl Args {
     ) -> Result<()> {
         let Some(listen) = self.metrics_listen else { return Ok(()) };
         let Some(stem) = self.metrics_pair else {
-            bail!("--metrics-listen needs --metrics-pair: metrics are served over TLS alone");
+            bail!("--metrics-listen needs --metrics-pair: metrics are served only over TLS");
         };
         let pair = CertifiedKey::read(&stem)?;
         let certificates = Arc::new(ActiveCertificates::default());

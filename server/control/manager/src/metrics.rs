@@ -98,15 +98,15 @@ impl Metrics {
     /// Registers the metrics.
     pub fn register(&self, registry: &mut Registry) {
         registry.register("trireme_manager_in_office", "Whether the manager runs here", self.in_office.clone());
-        registry.register("trireme_manager_terms", "Epochs of the manager begun here", self.terms.clone());
-        registry.register("workqueue_depth", "Keys of a controller by what they wait for", self.queues.clone());
+        registry.register("trireme_manager_terms", "Manager epochs started on this master", self.terms.clone());
+        registry.register("workqueue_depth", "Keys in a controller's queue, by state", self.queues.clone());
         registry.register("workqueue_looks", "Keys that a controller has looked at", self.looked.clone());
         registry.register("workqueue_adds", "Keys that went through a controller's queue", self.looked.clone());
         registry.register("workqueue_retries", "Plans that failed and are tried again", self.retries.clone());
         registry.register("trireme_manager_decide_seconds", "Finding the next plan", self.decide.clone());
         registry.register("workqueue_work_duration_seconds", "Carrying out a plan", self.work.clone());
         registry.register("scheduler_pending_pods", "Pods without a node, by queue", self.pods.clone());
-        registry.register("scheduler_schedule_attempts", "Pods tried, by what came of it", self.attempts.clone());
+        registry.register("scheduler_schedule_attempts", "Scheduling attempts, by result", self.attempts.clone());
         registry.register("scheduler_batch_duration_seconds", "Deciding on a batch of pods", self.schedule.clone());
         registry.register("scheduler_binding_duration_seconds", "Binding a pod", self.bind.clone());
         registry.register("scheduler_preemption_victims", "Pods evicted for others", self.victims.clone());

@@ -150,11 +150,7 @@ impl Collector for BackupMetrics {
         let known = self.0.0.lock();
         let report = &known.report;
         let gauges = [
-            (
-                "trireme_backup_interval_seconds",
-                "From one backup to the next; 0 when none are to be made",
-                known.every.as_secs(),
-            ),
+            ("trireme_backup_interval_seconds", "Interval between backups; 0 if they are off", known.every.as_secs()),
             ("trireme_backup_last_success_timestamp_seconds", "When the last good backup was taken", report.last_s),
             ("trireme_backup_last_size_bytes", "Size of the last good backup", report.last_bytes),
             ("trireme_backup_kept", "Backups at the target", report.kept as u64),

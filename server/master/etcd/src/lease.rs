@@ -55,7 +55,12 @@ impl EtcdApi {
                     let header = Some(self.header(revision));
                     return Ok(pb::LeaseGrantResponse { header, id, ttl, error: String::new() });
                 }
-                Ok(other) => return Err(Status::new(Code::Internal, format!("etcdserver: a grant came to {other:?}"))),
+                Ok(other) => {
+                    return Err(Status::new(
+                        Code::Internal,
+                        format!("etcdserver: unexpected result of a lease grant: {other:?}"),
+                    ));
+                }
                 Err(status) if request.id == 0 && status == Status::LEASE_EXISTS => {}
                 Err(status) => return Err(status),
             }

@@ -60,7 +60,7 @@ fn all_errors_of_a_configuration_are_reported_at_once() {
     );
     check(
         &whole,
-        &["m9 is none of the members", "have the same id", "ca.crt", "apiserver.crt", "peer.crt", "secrets.key"],
+        &["m9 is not one of the members", "have the same id", "ca.crt", "apiserver.crt", "peer.crt", "secrets.key"],
     );
 }
 

@@ -106,7 +106,7 @@ async fn cluster_commands_work_without_a_kubeconfig() -> Result<()> {
         (vec!["cluster", "status", "--dir", "/nowhere"], "--kubeconfig"),
         (vec!["cluster", "status", "--ca", &ca, "--identity", &admin], "--server HOST:PORT"),
         (vec!["cluster", "promote", "m9", "--dir", &dir], "the members are m1, m2, m3"),
-        (vec!["cluster", "recover", "--data-dir", &dir, "--tls-dir", "/nowhere"], "--tls-dir is to name the folder"),
+        (vec!["cluster", "recover", "--data-dir", &dir, "--tls-dir", "/nowhere"], "--tls-dir must name the directory"),
         (vec!["snapshot", "save", "/nowhere/b", "--dir", "/nowhere"], "--master"),
         (vec!["snapshot", "inspect", "/nowhere/b"], "`trireme snapshot list`"),
     ] {

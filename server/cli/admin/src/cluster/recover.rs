@@ -39,7 +39,7 @@ impl Recover {
     pub async fn run(self, output: Output) -> Result<()> {
         become_owner(&self.data_dir)?;
         let keyring = Keyring::open(&self.tls_dir.join("secrets.key"));
-        let keyring = keyring.context("--tls-dir is to name the folder that the survivor was started with");
+        let keyring = keyring.context("--tls-dir must name the directory that the survivor was started with");
         let keyring = Arc::new(keyring?);
         let surveyed = raft_node::inspect(&self.data_dir, keyring.clone()).await;
         let survivor = surveyed.with_context(|| format!("looking at {}", self.data_dir.display()))?;

@@ -43,7 +43,7 @@ impl Binary {
         let architecture = match content.strip_prefix(b"\x7fELF").and_then(|header| header.get(14..16)) {
             Some([0x3e, 0]) => "x86_64",
             Some([0xb7, 0]) => "aarch64",
-            _ => bail!("it is no binary for Linux on x86-64 or ARM64"),
+            _ => bail!("it is not a binary for Linux on x86-64 or ARM64"),
         };
         Ok(Self { digest: digest(&content[..])?, content, architecture })
     }

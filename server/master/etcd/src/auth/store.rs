@@ -55,7 +55,12 @@ impl EtcdApi {
                     return Ok(Some(self.header(revision)));
                 }
                 Outcome::Txn { .. } => {}
-                other => return Err(Status::new(Code::Internal, format!("etcdserver: users came to {other:?}"))),
+                other => {
+                    return Err(Status::new(
+                        Code::Internal,
+                        format!("etcdserver: unexpected result of a change of users: {other:?}"),
+                    ));
+                }
             }
         }
     }

@@ -98,7 +98,9 @@ impl EtcdApi {
             }
             // It was applied while this member installed a Raft snapshot: its results are not known here.
             Outcome::Txn { .. } => Err(Status::TIMEOUT),
-            other => Err(Status::new(Code::Internal, format!("etcdserver: a transaction came to {other:?}"))),
+            other => {
+                Err(Status::new(Code::Internal, format!("etcdserver: unexpected result of a transaction: {other:?}")))
+            }
         }
     }
 }

@@ -40,8 +40,8 @@ impl Collector for StoreMetrics {
         self.lag(&mut encoder, &status)?;
         let snapshot = self.node.snapshot();
         let levels = self.node.levels();
-        gauge(&mut encoder, "trireme_level", "What this build can do", u64::from(levels.own()))?;
-        gauge(&mut encoder, "trireme_cluster_level", "What all members' builds can do", u64::from(levels.cluster()))?;
+        gauge(&mut encoder, "trireme_level", "Feature level of this build", u64::from(levels.own()))?;
+        gauge(&mut encoder, "trireme_cluster_level", "Feature level of the cluster", u64::from(levels.cluster()))?;
         for (name, help, value) in gauges(&progress, &status, &snapshot) {
             gauge(&mut encoder, name, help, value)?;
         }
@@ -56,7 +56,7 @@ impl Collector for StoreMetrics {
             )?)?;
         }
         let completed = self.node.metrics().scrub_completed_s.load(Ordering::Relaxed);
-        let help = "When the last pass of the scrub went through, in seconds since 1970";
+        let help = "When the last pass of the scrub completed, in seconds since 1970";
         gauge(&mut encoder, "trireme_scrub_completed_timestamp_seconds", help, completed)?;
         self.memory(&mut encoder, &snapshot)?;
         self.disk(&mut encoder)
@@ -76,10 +76,10 @@ fn gauges(progress: &RaftStatus, status: &StoreStatus, snapshot: &Snapshot) -> [
         ("trireme_raft_committed_index", "Last entry known to be committed", progress.committed_index),
         ("trireme_raft_applied_index", "Last entry applied", progress.applied_index),
         ("trireme_raft_snapshot_index", "Last entry in the latest snapshot", progress.snapshot_index),
-        ("trireme_raft_purged_index", "Last entry that the log has forgotten", progress.purged_index),
+        ("trireme_raft_purged_index", "Last entry purged from the log", progress.purged_index),
         ("trireme_store_revision", "Revision of the store", snapshot.revision()),
-        ("trireme_store_compacted_revision", "History up to here is forgotten", snapshot.compacted()),
-        ("trireme_store_leases", "Leases that run", snapshot.leases().len() as u64),
+        ("trireme_store_compacted_revision", "Revision of the last compaction", snapshot.compacted()),
+        ("trireme_store_leases", "Active leases", snapshot.leases().len() as u64),
     ]
 }
 
@@ -142,7 +142,7 @@ impl StoreMetrics {
             ("trireme_raft_snapshots_installed", "Snapshots of others installed here", &metrics.snapshots_installed),
             ("trireme_raft_snapshots_refused", "Snapshots of others that were damaged", &metrics.snapshots_refused),
             ("trireme_scrub_bytes", "Bytes on the disk that the scrub found sound", &metrics.scrub_bytes),
-            ("trireme_scrub_passes", "Passes of the scrub that went through", &metrics.scrub_passes),
+            ("trireme_scrub_passes", "Completed passes of the scrub", &metrics.scrub_passes),
             (
                 "trireme_scrub_failures",
                 "Passes of the scrub that found damage or could not read",
@@ -158,7 +158,7 @@ impl StoreMetrics {
 
     /// The replication lag of each peer, by name, or by id when it is no member.
     fn lag(&self, encoder: &mut DescriptorEncoder<'_>, status: &StoreStatus) -> Written {
-        let help = "At the leader: log entries that a peer lacks that has answered it";
+        let help = "At the leader: entries by which a responding peer lags";
         let mut lag =
             encoder.encode_descriptor("trireme_raft_replication_lag_entries", help, None, MetricType::Gauge)?;
         for (id, entries) in self.node.metrics().replication_lag() {
@@ -188,8 +188,12 @@ impl StoreMetrics {
     fn disk(&self, encoder: &mut DescriptorEncoder<'_>) -> Written {
         let Ok(disk) = rustix::fs::statvfs(&self.data_dir) else { return Ok(()) };
         let sizes = [
-            ("trireme_data_disk_free_bytes", "Free on the disk of the data folder", disk.f_bavail * disk.f_frsize),
-            ("trireme_data_disk_size_bytes", "Size of the disk of the data folder", disk.f_blocks * disk.f_frsize),
+            (
+                "trireme_data_disk_free_bytes",
+                "Free space on the disk of the data directory",
+                disk.f_bavail * disk.f_frsize,
+            ),
+            ("trireme_data_disk_size_bytes", "Size of the disk of the data directory", disk.f_blocks * disk.f_frsize),
         ];
         for (name, help, bytes) in sizes {
             gauge(encoder, name, help, bytes)?;

@@ -95,7 +95,7 @@ fn volume_name(claim: Claim<'_>) -> String {
 fn unsupported(claim: Claim<'_>) -> Option<&'static str> {
     let spec = claim.spec();
     let checks = [
-        (spec.volume_mode() == Some(PersistentVolumeMode::Block), "a folder is not a block device"),
+        (spec.volume_mode() == Some(PersistentVolumeMode::Block), "a directory is not a block device"),
         (spec.selector().is_present(), "a claim with a selector binds to existing volumes only"),
         (spec.data_source().is_present() || spec.data_source_ref().is_present(), "data sources are not supported"),
         (!spec.volume_attributes_class_name().is_empty(), "VolumeAttributesClasses are not supported"),
