@@ -127,7 +127,7 @@ fn a_restore_overwrites_nothing_and_leaves_no_partial_folder() {
     let mut bad = restored_state();
     bad.versions[5].1.payload = Some(sealed);
     let refused = restore(&target, members, keyring(), &bad).map_err(|e| e.to_string());
-    assert!(refused.as_ref().is_err_and(|e| e.contains("/old5 does not open")), "{refused:?}");
+    assert!(refused.as_ref().is_err_and(|e| e.contains("/old5 cannot be decrypted")), "{refused:?}");
     assert!(matches!(restore(&target, &[], keyring(), &restored_state()), Err(RestoreError::Members(_))));
     assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 0);
     restore(&target, members, keyring(), &restored_state()).expect("a folder");
