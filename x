@@ -299,7 +299,6 @@ cmd_test() { ## test [--quick] [arguments of cargo test]: the whole test suite, 
   step "the instructions of a create, stage by stage" target/debug/tests-bench instructions
   step "ten power failures of a whole cluster under load" target/debug/tests-bench crash --crashes 10 --check
   [ -n "$idle" ] || test_nodes
-  step "half a minute of faults on three masters, and half a minute on five" target/debug/chaos --sample --minutes 1 --seed 1
   step "planted bugs in the black box" "${hunt_planted[@]}" --sample
   if [ -n "$idle" ]; then
     wait "$idle"
@@ -307,6 +306,8 @@ cmd_test() { ## test [--quick] [arguments of cargo test]: the whole test suite, 
     cat "$results/output"
     cat "$results/idle" >>"$TRIREME_TEST_RESULTS"
   fi
+  # Last and alone: it limits the time of each request, and its masters fill two cores.
+  step "half a minute of faults on three masters, and half a minute on five" target/debug/chaos --sample --minutes 1 --seed 1
   tests/suite/suite.py report
 }
 
