@@ -17,8 +17,8 @@ pub struct Sample {
     pub served: bool,
     /// Whether it writes.
     pub write: bool,
-    /// Whether the master retries it each time another write came first: it has no precondition, or needs the last room in a quota.
-    /// It may take the longer the more writers there are.
+    /// Whether it writes without a precondition: the master retries it each time another write came first, so it may take the
+    /// longer the more writers there are.
     pub contends: bool,
 }
 

@@ -130,11 +130,6 @@ impl Session {
         self.send(master, Method::POST, path, "application/json", object.to_string(), false).await
     }
 
-    /// POST of an object that races with others for room in a quota.
-    pub async fn post_contending(&mut self, master: usize, path: &str, object: &Value) -> Answer {
-        self.send(master, Method::POST, path, "application/json", object.to_string(), true).await
-    }
-
     /// PUT of an object.
     pub async fn put(&mut self, master: usize, path: &str, object: &Value) -> Answer {
         let contends = object["metadata"]["resourceVersion"].is_null();

@@ -54,8 +54,7 @@ async fn run(round: Arc<Round>, number: usize) -> anyhow::Result<()> {
             is_enforced = set_quota(&mut session, master).await;
         } else if random.random_bool(0.5) {
             let ticket = round.recorder.invoke(call("take", master));
-            let secret = json!({"metadata": {"name": name.to_string()}});
-            let answer = session.post_contending(master, &secrets, &secret).await;
+            let answer = session.post(master, &secrets, &json!({"metadata": {"name": name.to_string()}})).await;
             round.recorder.complete(ticket, answer.end_of_write(|_| Value::Null));
         } else {
             session.delete(master, &format!("{secrets}/{name}"), &Value::Null).await;
