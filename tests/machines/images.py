@@ -82,7 +82,7 @@ def network_tools(root):
     (root / "bin/sh").symlink_to("bash")
 
 
-def suite_tools(root):
+def gnu_tools(root):
     """What Kubernetes' tests miss in Debian's busybox: `wget -T`, `printenv`, a shell that passes on every variable."""
     install("bash wget", root)
     for tool in ("printenv", "nsenter"):
@@ -219,12 +219,12 @@ def protocols(root):
     write(root / "etc/protocols", "tcp 6 TCP\nudp 17 UDP\nsctp 132 SCTP\n")
 
 
-AGNHOST = [busybox, network_tools, suite_tools, agnhost, private_registry, coredns]
+AGNHOST = [busybox, network_tools, gnu_tools, agnhost, private_registry, coredns]
 # By name, or by folder and name: the layers, lowest first, and the configuration.
 IMAGES = {
     "pause": ([pause], {"Entrypoint": ["/pause"], "User": "65535:65535"}),
     "busybox": ([busybox], {"Cmd": ["sh"]}),
-    "e2e-test-images/busybox": ([busybox, suite_tools], {"Cmd": ["sh"]}),
+    "e2e-test-images/busybox": ([busybox, gnu_tools], {"Cmd": ["sh"]}),
     "distroless-iptables": ([busybox, conntrack], {"Cmd": ["sh"]}),
     "regression-issue-74839": ([conntrack_regression], {"Entrypoint": ["/regression-issue-74839"]}),
     # The tests of DRA that leave nodes out only have its shell wait.
