@@ -16,6 +16,7 @@ pub struct Identity {
     /// Id of the member; 0 until it is assigned.
     pub member: u64,
     /// A random number from the first use of the folder: tells it from one that was emptied and used again.
+    /// It is 0 in a folder that an installer has prepared for a new member.
     pub birth: u64,
 }
 

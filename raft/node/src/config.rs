@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::SnapshotPolicy;
+use raft_admission::Position;
 use raft_state::Keyring;
 use raft_state::store::{Member, MemberKind};
 use tokio::sync::watch;
@@ -40,6 +41,8 @@ pub struct NodeConfig {
     pub initial_members: Vec<Member>,
     /// Peer addresses of other members: this one asks them for an id, and finds members there that have moved.
     pub peers: Vec<String>,
+    /// What this member has recorded outside its data directory.
+    pub member_list: MemberList,
     /// The certificate for the peer port. A new one is used from the next connection on; open connections stay.
     pub tls: watch::Receiver<PeerTls>,
     /// Decrypts sealed values.
@@ -135,6 +138,15 @@ impl NodeConfig {
     }
 }
 
+/// A member's record of its cluster. It is kept outside the data directory, and so outlasts that being lost or put back.
+#[derive(Clone, Debug, Default)]
+pub struct MemberList {
+    /// The peer addresses of the other members.
+    pub peers: Vec<String>,
+    /// The latest result of [`Node::stored_membership`](crate::Node::stored_membership) for this data directory.
+    pub stored: Position,
+}
+
 /// The certificates for the peer port, PEM.
 #[derive(Clone, Default)]
 pub struct PeerTls {
@@ -162,7 +174,7 @@ pub struct Timing {
     pub fsync_stall: Duration,
     /// How long [`Node::shutdown`](crate::Node::shutdown) waits for another leader, beyond one election.
     pub handover: Duration,
-    /// How long a member with an empty data folder waits for a call from an existing cluster before it founds one.
+    /// How long a member without data, which knows no other, waits for a call from an existing cluster.
     pub founding_delay: Duration,
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use raft_state::store::StoreStatus;
 use tokio::sync::watch;
 
+use crate::admission::gate::Gate;
 use crate::config::NodeConfig;
 use crate::exit::Exit;
 use crate::leader::{LeaderContact, LeaderView};
@@ -18,6 +19,7 @@ use crate::state::reader::StateReader;
 #[derive(Clone)]
 pub(crate) struct Context {
     pub(crate) config: Arc<NodeConfig>,
+    pub(crate) gate: Arc<Gate>,
     pub(crate) raft: Raft,
     pub(crate) peers: Arc<Peers>,
     pub(crate) reader: Arc<StateReader>,

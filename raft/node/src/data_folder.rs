@@ -1,28 +1,28 @@
 //! The data folder of a member: opens its log, its state and its identity.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
+use raft_admission::Position;
 use raft_log::{Identity, StateStore};
 
 use crate::certificates::revocations::Revocations;
 use crate::config::NodeConfig;
-use crate::environment::simulation::run_blocking;
+use crate::environment::simulation::{RandomSource, run_blocking};
 use crate::environment::{Hooks, OpenedStorage};
 use crate::fence::{self, Fence};
 use crate::log::disk::LogDisk;
 use crate::log::pending_writes::PendingWrites;
 use crate::log::storage::LogStorage;
-use crate::members::{join, removal_check};
 use crate::metrics::Metrics;
-use crate::peer::connections::Peers;
 use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::repair::rebuild::{self, OpenError};
-use crate::repair::rollback;
 use crate::state::hash_history::HashHistory;
 use crate::state::machine::{self, ApplyListeners, OpenedState};
 use crate::state::pending_proposals::PendingProposals;
 use crate::state::removed_ids::RemovedIds;
+use crate::types::{StoredMembership, Vote, position};
 
 /// Parts of a member that exist before its data folder is opened.
 pub(crate) struct SharedParts {
@@ -40,7 +40,6 @@ pub(crate) struct OpenedData {
     /// `None` where the disk is simulated.
     pub(crate) lock: Option<raft_log::DataFolder>,
     pub(crate) identity: Identity,
-    pub(crate) log_is_empty: bool,
     pub(crate) log: LogStorage,
     pub(crate) state: OpenedState,
     /// The database of the state; `None` where the disk is simulated.
@@ -49,30 +48,26 @@ pub(crate) struct OpenedData {
 }
 
 impl OpenedData {
-    /// Asks the other members whether this folder went back in time. If so, it is closed.
-    pub(crate) async fn check_rollback(
-        self,
-        config: &NodeConfig,
-        peers: impl FnOnce(&Identity) -> Peers,
-    ) -> Result<Self, OpenError> {
-        if !join::is_settled(&self.identity, config, self.log_is_empty) {
-            return Ok(self);
+    /// The end of the log when it was opened. The state is ahead after a restore, or an interrupted snapshot.
+    pub(crate) fn last(&self) -> Position {
+        position(self.log.disk().range().1.max(self.state.machine.applied()))
+    }
+
+    /// Stores the member id, before its first use. A blank vote goes first: an id without a vote shows that the log was deleted.
+    pub(crate) async fn store_id(&mut self, folder: &Path, id: u64) -> io::Result<()> {
+        if self.log.disk().vote().is_none() {
+            self.log.disk().save_vote(Vote::new(0, id)).await?;
         }
-        let configured = removal_check::configured_peers(config);
-        let members = self.state.machine.members().into_iter();
-        let others = removal_check::others(members, &configured, self.identity.member);
-        let last = self.log.disk().range().1.max(self.state.machine.applied());
-        match rollback::check(&peers(&self.identity), last.map_or(0, |id| id.index + 1), &others).await {
-            None => Ok(self),
-            Some(why) => {
-                self.close().await?;
-                Err(OpenError::Fenced(why))
-            }
+        if std::mem::replace(&mut self.identity.member, id) == id {
+            return Ok(());
         }
+        let folder = folder.to_owned();
+        let identity = self.identity.clone();
+        run_blocking(move || Ok(identity.write(&folder)?)).await
     }
 
     /// Closes the folder, and releases its lock.
-    async fn close(self) -> io::Result<()> {
+    pub(crate) async fn close(self) -> io::Result<()> {
         run_blocking(move || {
             let Self { lock, log, state, database, snapshot_receiver, .. } = self;
             let OpenedState { machine, storage, reader, thread, .. } = state;
@@ -131,10 +126,38 @@ pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<Op
         let log = LogStorage::new(disk, pending_writes, metrics.clone());
         // A restored cluster begins with a state and no log.
         let log_is_empty = !has_entries && state.machine.applied().is_none();
-        let identity = join::load_identity(&folder, &config, log_is_empty)?;
+        let identity = load_identity(&folder, &config, log_is_empty, &state.machine.membership())?;
         let snapshot_receiver =
             SnapshotReceiver::new(folder.join("incoming"), state.storage.clone(), keyring, metrics)?;
-        Ok(OpenedData { lock, identity, log_is_empty, log, state, database, snapshot_receiver })
+        Ok(OpenedData { lock, identity, log, state, database, snapshot_receiver })
     };
     run_blocking(move || Ok(work())).await?
+}
+
+/// Reads the identity, and completes it: a new directory draws a birth, and a restored one gets its cluster and its id. Blocks.
+fn load_identity(
+    folder: &Path,
+    config: &NodeConfig,
+    log_is_empty: bool,
+    membership: &StoredMembership,
+) -> io::Result<Identity> {
+    let stored = Identity::read(folder)?;
+    let new = || Identity { cluster: String::new(), member: 0, birth: RandomSource.id() };
+    let mut identity = stored.clone().unwrap_or_else(new);
+    if identity.birth == 0 && log_is_empty {
+        // Its id is unused, and comes with the configuration.
+        return Ok(Identity { cluster: identity.cluster, ..new() });
+    }
+    if identity.cluster.is_empty() {
+        identity.cluster.clone_from(&config.cluster_id);
+    }
+    if identity.member == 0 && !log_is_empty {
+        // A founder that was rebuilt has a later id than the configured one.
+        let namesakes = membership.nodes().filter(|(_, member)| member.name == config.name);
+        identity.member = namesakes.map(|(id, _)| *id).fold(config.id, u64::max);
+    }
+    if stored.as_ref() != Some(&identity) {
+        identity.write(folder)?;
+    }
+    Ok(identity)
 }

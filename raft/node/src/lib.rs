@@ -10,6 +10,7 @@
 //! - `peer`, `service`: the two sides of the peer protocol; `transport`: its connections;
 //! - `certificates`: which are revoked, and the end of their connections;
 //! - `propose`, `read`, `leases`: what clients ask for;
+//! - `admission`: whether this member may found, join, vote and acknowledge;
 //! - `election`, `members`: who leads, and who belongs; `timeouts`: how long they wait;
 //! - `maintenance`, `repair`: upkeep, and what happens after damage;
 //! - `environment`: what the simulator replaces.
@@ -29,6 +30,7 @@
 //! - errors of the storage or the Raft core end the process; damaged data are never served: the member is fenced, and
 //!   rebuilt from its peers under a new id.
 
+mod admission;
 mod burst;
 mod certificates;
 mod config;
@@ -67,7 +69,7 @@ mod types;
 pub use certificates::certificate::{Certificate, MASTERS_GROUP, PEER_NAME, REPLICAS_GROUP};
 pub use certificates::guard::{Guarded, Validity};
 pub use certificates::revocations::Revocations;
-pub use config::{Autopilot, Compaction, Limits, NodeConfig, PeerTls, Scrub, Timing};
+pub use config::{Autopilot, Compaction, Limits, MemberList, NodeConfig, PeerTls, Scrub, Timing};
 pub use environment::Hooks;
 pub use exit::Exit;
 pub use feature_level::{FEATURE_LEVEL, Feature, FeatureLevels};
@@ -84,5 +86,6 @@ pub use transport::external::{AdmitPeer, ExternalTransport, PeerIo};
 pub use transport::socket::set_options as set_peer_socket_options;
 
 pub use api_proto::peer::MemberTiming;
+pub use raft_admission::{Ballot, Position};
 pub use raft_log::Identity;
 pub use raft_state::Keyring;

@@ -10,6 +10,7 @@ use api_proto::peer::MemberTiming;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use planted_bugs::planted;
+use raft_admission::Position;
 use raft_state::object_history::HistoryTable;
 use raft_state::store::memory_budget::{MemoryUsage, default_budget};
 use raft_state::store::{
@@ -39,6 +40,7 @@ use crate::shutdown::MemberThreads;
 use crate::state::applied::AppliedState;
 use crate::state::pending_proposals::PendingProposals;
 use crate::state::proposal;
+use crate::types::position;
 
 /// How long a stopping member waits for the outcomes of proposals that it has taken, beyond what links and disks need.
 const FINISH_PROPOSALS: Duration = Duration::from_millis(250);
@@ -224,6 +226,24 @@ impl Node {
     /// The role of this member in Raft, and the indexes of its log.
     pub fn raft_status(&self) -> RaftStatus {
         RaftStatus::of(&self.context.raft.metrics().borrow_watched())
+    }
+
+    /// Waits until a membership beyond `known` is committed and on this member's disk, and returns its position. A log that ends
+    /// before it has gone back in time. `None` when the member stops.
+    pub fn stored_membership(&self, known: Position) -> BoxFuture<'static, Option<Position>> {
+        let mut server = self.context.raft.server_metrics();
+        let mut commits = self.context.raft.watch_commit_progress();
+        let mut syncs = self.context.raft.watch_log_progress();
+        Box::pin(async move {
+            let latest = server.wait_until(|now| position(*now.membership_config.log_id()) > known).await.ok()?;
+            let latest = position(*latest.membership_config.log_id());
+            let committed = commits.wait_until(|committed| !position(*committed).lacks(latest)).await.ok()?;
+            syncs
+                .wait_until(|synced| synced.as_ref().is_some_and(|synced| synced.last_log_id >= committed))
+                .await
+                .ok()?;
+            Some(latest)
+        })
     }
 
     /// Hands leadership over if this member has it, waits until the successor is seen (at most

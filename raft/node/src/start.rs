@@ -1,6 +1,7 @@
 //! The start of a member: opens its data folder and its peer port, starts Raft, then the tasks of each folder of this
 //! crate.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -8,16 +9,18 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use raft_log::Identity;
 use raft_state::store::{Store, StoreStatus};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
+use crate::admission::inquiry::Inquiry;
+use crate::admission::starting::{Directory, Identified, identify};
 use crate::certificates::revocations::Revocations;
 use crate::config::NodeConfig;
 use crate::context::Context;
-use crate::data_folder::{self, OpenedData, SharedParts};
+use crate::data_folder::{OpenedData, SharedParts};
 use crate::election::voter::Voter;
 use crate::environment::Hooks;
 use crate::environment::simulation::RandomSource;
@@ -26,8 +29,6 @@ use crate::leases::request::LeaseQueue;
 use crate::log::retention::LogRetention;
 use crate::maintenance::scrub::Scrubber;
 use crate::maintenance::{self, Maintained};
-use crate::members::join::{self, JoinOutcome};
-use crate::members::{self, removal_check};
 use crate::node::Node;
 use crate::peer::address_book::AddressBook;
 use crate::peer::connections::Peers;
@@ -37,7 +38,7 @@ use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::raft::Raft;
 use crate::read::read_index::ReadIndexQueue;
 use crate::repair;
-use crate::repair::rebuild::{self, OpenError};
+use crate::repair::rebuild::OpenError;
 use crate::service::append::AppendContext;
 use crate::service::grpc::PeerService;
 use crate::service::handlers::PeerHandlers;
@@ -51,7 +52,8 @@ use crate::state::removed_ids::RemovedIds;
 use crate::status::StatusPublisher;
 use crate::threads::raft_thread::RaftThread;
 use crate::timeouts::Timeouts;
-use crate::{damage, election, leases, peer, propose, read};
+use crate::types::{Address, StoredMembership};
+use crate::{admission, damage, election, leases, members, peer, propose, read};
 
 /// Why a member does not start.
 #[derive(Debug, thiserror::Error)]
@@ -153,44 +155,38 @@ async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldRe
         hooks,
     };
     let timeouts = Arc::new(Timeouts::new(config.timing, shared.pending_writes.clone()));
-    let peers = |identity: &Identity| {
+    let directory = Directory::open(&config, &shared).await.map_err(|error| StartError::of(&config, error))?;
+    let cluster = directory.identity().cluster.clone();
+    let connect = |id: u64, membership: StoredMembership| {
         let headers = MessageHeaders {
-            cluster: identity.cluster.clone(),
-            id: identity.member,
+            cluster: cluster.clone(),
+            id,
             removed_ids: shared.removed_ids.clone(),
             revocations: shared.revocations.clone(),
+            membership: Arc::new(RwLock::new(Arc::new(membership))),
             caller: None,
         };
-        let configured = removal_check::configured_peers(&config).into_iter().map(|(_, address)| address);
+        let founders = config.initial_members.iter().map(|member| &member.peer_address);
+        let configured = founders.chain(&config.peers).chain(&config.member_list.peers).cloned();
         let addresses = AddressBook::new(&config.peer_address, configured);
         let Hooks { faults, environment, .. } = shared.hooks.clone();
-        Peers::new(headers, &config.tls, timeouts.clone(), addresses, faults, environment)
+        Arc::new(Peers::new(headers, &config.tls, timeouts.clone(), addresses, faults, environment))
     };
-    let opened = match data_folder::open(&config, &shared).await {
-        Ok(data) => data.check_rollback(&config, peers).await,
-        Err(error) => Err(error),
-    };
-    let data = match opened {
-        Err(OpenError::Fenced(why)) => match rebuild::rejoin(&config, peers, &why).await {
-            Ok(()) => data_folder::open(&config, &shared).await,
-            Err(error) => Err(error),
-        },
-        opened => opened,
-    };
-    let OpenedData { lock, identity, log_is_empty, log, state, database, snapshot_receiver } =
-        data.map_err(|error| StartError::of(&config, error))?;
+
     let (closing, closed) = watch::channel(false);
     let service = PeerService {
-        cluster: identity.cluster.clone(),
-        birth: identity.birth,
-        callers: Arc::default(),
+        cluster: cluster.clone(),
+        config: config.clone(),
+        gate: Arc::default(),
         handlers: Arc::default(),
     };
     listener.serve(service.clone(), closed);
-    let asking = Identity { member: config.id, ..identity.clone() };
-    let joined = join::settle(&config, identity, log_is_empty, &peers(&asking), &service.callers).await;
-    let joined = joined.map_err(|e| StartError::Data { folder: config.data_dir.clone(), reason: e.to_string() })?;
-    let peers = Arc::new(peers(&joined.identity));
+    let identified = Box::pin(identify(&config, &shared, directory, service.gate.clone(), connect)).await;
+    let Identified { data, inquiry, founders } = identified.map_err(|error| StartError::of(&config, error))?;
+    let had_entries = data.last().entries > 0;
+    let OpenedData { lock, identity, log, state, database, snapshot_receiver } = data;
+
+    let peers = connect(identity.member, state.machine.membership());
     let OpenedState { machine, storage, reader, applied, thread } = state;
     let (damage, damage_reports) = damage::reports();
     let retention = LogRetention::default();
@@ -215,13 +211,13 @@ async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldRe
         retention,
     };
     let raft_config = Arc::new(config.raft().map_err(StartError::Config)?);
-    let raft = Raft::build(joined.identity.member, raft_config, network, log, machine)
+    let raft = Raft::build(identity.member, raft_config, network, log, machine)
         .await
         .map_err(|e| StartError::Raft(e.to_string()))?;
     let resources = HeldResources { reader: reader.clone(), applier: thread, peers: peers.clone(), lock };
     let core = Core { raft, peers, reader, applied, damage_reports, maintained };
     let port = PeerPort { service, closing, snapshot_receiver };
-    Ok((run(config, shared, core, port, joined), resources))
+    Ok((run(config, shared, core, port, Applicant { identity, had_entries, inquiry, founders }), resources))
 }
 
 /// Opens the peer port. Nothing is served on it yet.
@@ -257,17 +253,26 @@ struct PeerPort {
     snapshot_receiver: SnapshotReceiver,
 }
 
+/// A member with an id, whose admission goes on while Raft runs.
+struct Applicant {
+    identity: Identity,
+    had_entries: bool,
+    inquiry: Inquiry,
+    founders: Option<BTreeMap<u64, Address>>,
+}
+
 /// Starts Raft and every task of this member.
-fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort, joined: JoinOutcome) -> Arc<Node> {
+fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort, applicant: Applicant) -> Arc<Node> {
     let Core { raft, peers, reader, applied, damage_reports, maintained } = core;
     let SharedParts { metrics, pending_writes, pending, removed_ids, hash_history, hooks, .. } = shared;
-    let JoinOutcome { identity, first_members } = joined;
+    let Applicant { identity, had_entries, inquiry, founders } = applicant;
     let (leader_sender, leader) = watch::channel(LeaderView::default());
     let status =
         StoreStatus { id: identity.member, name: config.name.clone(), is_catching_up: true, ..StoreStatus::default() };
     let (status_sender, status) = watch::channel(status);
     let (exit, leader_contact) = (hooks.exit, Arc::default());
-    let context = Context { config, raft, peers, reader, applied, leader, leader_contact, status, metrics, exit };
+    let gate = inquiry.gate.clone();
+    let context = Context { config, gate, raft, peers, reader, applied, leader, leader_contact, status, metrics, exit };
 
     let responder = maintenance::responder(&context, pending.clone(), hash_history, hooks.faults);
     let (read_index, pending_reads) = ReadIndexQueue::new();
@@ -309,6 +314,8 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
         admin: node.admin.clone(),
         responder: responder.clone(),
         is_first_member: context.config.is_first_member(context.id()),
+        had_entries,
+        birth: identity.birth,
     };
     // Nothing else sets them.
     let _ = port.service.handlers.set(handlers);
@@ -328,13 +335,13 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
     let store: Arc<dyn Store> = node.clone();
     let store = Arc::downgrade(&store);
     repair::start(&context, &node.admin, responder.fence.clone(), damage_reports);
-    tokio::spawn(repair::rollback::confirm(context.clone(), voter.clone(), responder.fence.clone()));
+    tokio::spawn(admission::running::run(context.clone(), inquiry, responder.fence.clone(), is_removed));
     propose::start(&context, router, queued, responder.levels.clone(), node.manager_window.clone());
     maintenance::start(&context, maintained, responder, store.clone());
     tokio::spawn(confirmer.run(pending_reads));
     election::start(&context, voter, events, broken_streams);
     peer::start(&context.peers, &context.status);
-    members::start(&context, &node.admin, first_members, is_removed, node.closing.subscribe());
+    members::start(&context, &node.admin, founders);
     leases::start(&context, store, node.boot_id(), read_index, &leases, lease_requests);
     node
 }

@@ -16,7 +16,7 @@ use crate::leader::LeaderView;
 use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::metrics::increment;
 use crate::read::read_index::ReadIndexQueue;
-use crate::read::readiness::Readiness;
+use crate::read::readiness::ReadinessProbe;
 use crate::types::{Fatal, RaftMetrics};
 
 /// Interval between updates while the status is changing.
@@ -46,12 +46,11 @@ impl StatusPublisher {
         let raft = &self.context.raft;
         let mut changes = raft.server_metrics();
         let metrics = raft.metrics();
-        // What the log held at the start must be applied before this member serves.
-        let start = metrics.borrow_watched().last_log_index;
-        let (started, mut is_recovered, mut was_ready) = (Instant::now(), false, false);
+        let started = Instant::now();
+        let mut was_ready = false;
         let mut last_in_touch = None;
         let mut last_run = Instant::now();
-        let mut readiness = Readiness::new(self.read_index.clone(), self.context.applied.clone());
+        let mut readiness = ReadinessProbe::new(self.read_index.clone(), self.context.applied.clone());
         let mut applied = self.context.applied.clone();
         let mut pause = Duration::ZERO;
         loop {
@@ -73,9 +72,7 @@ impl StatusPublisher {
                 self.report_stop(&fatal);
                 return;
             }
-            is_recovered |= now.cluster_committed.is_some()
-                && now.cluster_committed.map(|c| c.index) >= start
-                && now.last_applied >= now.cluster_committed;
+            self.context.peers.headers.membership.write().clone_from(&now.committed_membership_config);
             let out_of_touch = self.context.peers.timeouts.quorum_loss();
             // A process that was itself stopped has heard nobody meanwhile, whatever waits in its buffers.
             let was_stopped = last_run.elapsed() >= out_of_touch + pause;
@@ -83,10 +80,10 @@ impl StatusPublisher {
             last_in_touch =
                 last_in_touch.max(last_quorum(&now)).max(*self.context.leader_contact.last_with_quorum.lock());
             let in_touch = last_in_touch.is_some_and(|at| at.elapsed() < out_of_touch);
-            if was_stopped || !in_touch {
-                readiness.reset();
+            let is_ready = readiness.check(in_touch && !was_stopped && self.context.gate.is_open(), out_of_touch);
+            if is_ready != self.status.borrow().ready {
+                tracing::debug!(is_ready, in_touch, was_stopped, applied = ?now.last_applied, "readiness changes: it takes contact with a quorum, and a recent read");
             }
-            let is_ready = is_recovered && in_touch && readiness.check();
             was_ready |= is_ready;
             let is_catching_up =
                 !was_ready && (in_touch || now.last_applied.is_none() || started.elapsed() < out_of_touch);

@@ -5,6 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use openraft::alias::{CommittedLeaderIdOf, LogIdOf, StoredMembershipOf, VoteOf};
 use openraft::impls::leader_id_adv;
+use raft_admission::{Ballot, Position};
 use raft_state::store::{Member, MemberKind};
 use serde::{Deserialize, Serialize};
 
@@ -46,7 +47,7 @@ pub(crate) struct Address {
     /// URL of the etcd API; empty when the member does not serve it.
     pub(crate) etcd: String,
     pub(crate) kind: MemberKind,
-    /// The birth of a first member's data folder, see `members/join.rs`; 0 for members that joined later.
+    /// The birth of a first member's data folder, see `docs/internals/admission.md`; 0 for members that joined later.
     pub(crate) birth: u64,
 }
 
@@ -96,6 +97,15 @@ pub(crate) type Fatal = openraft::error::Fatal<TypeConfig>;
 pub(crate) fn log_id(term: u64, leader: u64, index: u64) -> LogId {
     let leader: CommittedLeaderIdOf<TypeConfig> = LeaderId { term, node_id: leader };
     LogId { leader_id: leader, index }
+}
+
+pub(crate) fn ballot(leader: LeaderId) -> Ballot {
+    Ballot { term: leader.term, candidate: leader.node_id }
+}
+
+/// The end of a log with this last entry.
+pub(crate) fn position(last: Option<LogId>) -> Position {
+    last.map_or_else(Position::default, |id| Position { leader: ballot(id.leader_id), entries: id.index + 1 })
 }
 
 /// The metrics of the Raft core: its role, its term, its log, and as the leader the progress of its followers.

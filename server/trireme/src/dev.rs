@@ -88,6 +88,7 @@ pub async fn run(args: Args) -> Result<()> {
         compaction: Compaction::default(),
         limits: Limits::default(),
         scrub: Scrub::default(),
+        member_list: Default::default(),
         autopilot: Autopilot::default(),
         level: raft_node::FEATURE_LEVEL,
     };

@@ -3,7 +3,7 @@
 //! A working leader is protected by the pre-vote alone. A candidate that has passed it has raised its term, and so deposes the
 //! leader in any case. openraft's own lease has a fixed length, and is overridden here; no read depends on it.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use tokio::sync::{Mutex, mpsc};
@@ -33,8 +33,6 @@ pub(crate) struct Voter {
     /// Held while a vote is with the Raft core, and while this member decides to stand. openraft stands in the term after its
     /// current vote, so right after granting one it would unseat the winner.
     voting: Mutex<()>,
-    /// Set until this member's disk is known to be current: see `repair/rollback.rs`.
-    pub(crate) abstains: AtomicBool,
     events: mpsc::UnboundedSender<Event>,
 }
 
@@ -42,7 +40,7 @@ type Answer = Result<VoteResponse<TypeConfig>, Status>;
 
 impl Voter {
     pub(crate) fn new(context: Context, events: mpsc::UnboundedSender<Event>) -> Self {
-        Self { context, voting: Mutex::default(), abstains: AtomicBool::new(true), events }
+        Self { context, voting: Mutex::default(), events }
     }
 
     pub(crate) fn notify(&self, event: Event) {
@@ -52,7 +50,6 @@ impl Voter {
 
     /// Answers whether this member would vote for a candidate.
     pub(crate) async fn pre_vote(&self, request: VoteRequest<TypeConfig>) -> Answer {
-        self.check_participation()?;
         let mut answer = self.context.raft.pre_vote(request.clone()).await.map_err(raft_stopped)?;
         // A leader that asks has restarted or stepped down.
         let is_of_leader = request.vote.leader_id.node_id == answer.vote.leader_id.node_id;
@@ -69,7 +66,6 @@ impl Voter {
 
     /// Answers a request for this member's vote, once that is durable.
     pub(crate) async fn vote(&self, mut request: VoteRequest<TypeConfig>) -> Answer {
-        self.check_participation()?;
         let _voting = self.voting.lock().await;
         request.leadership_transfer_from = self.current_vote().await;
         self.context.raft.vote(request).await.map_err(raft_stopped)
@@ -79,7 +75,7 @@ impl Voter {
     pub(super) async fn stand(&self, expired: LeaderId) -> Option<LeaderId> {
         let _voting = self.voting.lock().await;
         let vote = self.current_vote().await?;
-        if vote.leader_id <= expired && !self.has_leader(vote) && self.check_participation().is_ok() {
+        if vote.leader_id <= expired && !self.has_leader(vote) && self.context.gate.is_open() {
             let end_lease = TransferLeaderRequest::new(vote, NOBODY, None);
             self.context.raft.handle_transfer_leader(end_lease).await.ok()?.ok()?;
             self.context.raft.trigger().elect(true).await.ok()?;
@@ -98,12 +94,5 @@ impl Voter {
             return !peers.followers.lacks_quorum.load(Ordering::Relaxed) && !peers.pause.is_silent();
         }
         leader_contact.last(vote.leader_id).is_some_and(|heard| heard.elapsed() < peers.timeouts.lease())
-    }
-
-    fn check_participation(&self) -> Result<(), Status> {
-        if self.abstains.load(Ordering::Relaxed) {
-            return Err(Status::unavailable("this member does not vote until the others have confirmed its log"));
-        }
-        Ok(())
     }
 }

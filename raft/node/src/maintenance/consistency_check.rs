@@ -360,6 +360,7 @@ impl ConsistencyChecker {
             level: self.responder.levels.cluster(),
             lowest_reported_level: self.lowest_level(reports),
             logs: self.peers.stored_logs.to_pb(),
+            term: self.status.borrow().term,
             ..pb::CompareRequest::default()
         }
     }

@@ -246,8 +246,6 @@ async fn verify_addresses(peers: &Arc<Peers>, known: &Address, started: &pb::Mem
 
 /// Whether a member answers at an address.
 async fn answers_at(peers: &Arc<Peers>, member: u64, address: &str) -> bool {
-    let (cluster, own) = (&peers.headers.cluster, peers.headers.id);
     // An unspecified address, such as 0.0.0.0, leads to this member's own machine.
-    !is_unspecified(address)
-        && hello(peers, cluster, own, 0, member, address).await.is_ok_and(|answer| answer.id == member)
+    !is_unspecified(address) && hello(peers, 0, member, address).await.is_ok_and(|answer| answer.id == member)
 }

@@ -5,11 +5,9 @@
 //! every request is idempotent, and a crash in the midst of one leaves nothing to clean up.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use raft_state::store::Store;
-use tokio::sync::watch;
 
 use crate::context::Context;
 use crate::members::admin::AdminClient;
@@ -25,14 +23,12 @@ pub(crate) mod admin_handler;
 pub(crate) mod autopilot;
 pub(crate) mod autopilot_plan;
 pub(crate) mod bootstrap;
-pub(crate) mod join;
 pub(crate) mod kind_change;
 pub(crate) mod membership_changes;
 pub(crate) mod observer;
 pub(crate) mod recover;
 pub(crate) mod relocation;
 pub(crate) mod removal;
-pub(crate) mod removal_check;
 pub(crate) mod restore;
 pub(crate) mod step_down_permit;
 
@@ -51,23 +47,14 @@ pub(crate) fn admin(context: &Context, removed_ids: RemovedIds, store: Weak<dyn 
     AdminClient { id: context.id(), handler: Arc::new(handler), peers, leader, status, store }
 }
 
-/// Starts autopilot, and tells the leader of new addresses; notices when this member was removed, which sets
-/// `is_removed`; and forms the cluster when `first_members` are given.
-pub(crate) fn start(
-    context: &Context,
-    admin: &AdminClient,
-    first_members: Option<BTreeMap<u64, Address>>,
-    is_removed: Arc<AtomicBool>,
-    closed: watch::Receiver<bool>,
-) {
+/// Starts autopilot, and tells the leader of new addresses; and forms the cluster when `first_members` are given.
+pub(crate) fn start(context: &Context, admin: &AdminClient, first_members: Option<BTreeMap<u64, Address>>) {
     let Context { config, raft, peers, status, .. } = context.clone();
     let (changes, observer) = (admin.handler.changes.clone(), admin.handler.observer.clone());
     tokio::spawn(autopilot::run(changes, observer, status.clone(), config.autopilot));
     if peers.has_connections() {
         tokio::spawn(relocation::announce(admin.clone(), config.this_member(), status.clone()));
     }
-    let configured = removal_check::configured_peers(&config);
-    tokio::spawn(removal_check::watch(peers, configured, status, is_removed, closed));
     if let Some(members) = first_members {
         tokio::spawn(bootstrap::form_cluster(raft, members));
     }

@@ -8,6 +8,7 @@ use openraft::StoredMembership as Stored;
 use openraft::raft::{
     AppendEntriesRequest, AppendError, ConflictHint, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
+use raft_admission::{Ballot, Position};
 use raft_state::store::{LeaseTime, MemberKind, RefusalReason, WriteRefusal};
 use tonic::Status;
 
@@ -35,6 +36,18 @@ pub(crate) fn log_id_to_pb(id: &LogId) -> pb::LogId {
 
 pub(crate) fn log_id_from_pb(id: &pb::LogId) -> LogId {
     log_id(id.term, id.leader, id.index)
+}
+
+pub(crate) fn ballot_to_pb(ballot: Ballot) -> pb::Ballot {
+    pb::Ballot { term: ballot.term, candidate: ballot.candidate, granted_by_quorum: false }
+}
+
+pub(crate) fn ballot_from_pb(ballot: pb::Ballot) -> Ballot {
+    Ballot { term: ballot.term, candidate: ballot.candidate }
+}
+
+pub(crate) fn position_from_pb(entries: u64, leader: Option<pb::Ballot>) -> Position {
+    Position { leader: leader.map(ballot_from_pb).unwrap_or_default(), entries }
 }
 
 pub(crate) fn vote_to_pb(vote: &Vote) -> pb::Ballot {

@@ -51,7 +51,7 @@ fn take_reports(peers: &Peers, answer: &pb::HelloResponse) {
 }
 
 /// Why a call failed: the message of the innermost error.
-fn root_cause(status: &Status) -> String {
+pub(crate) fn root_cause(status: &Status) -> String {
     let mut cause: Option<&dyn Error> = status.source();
     while let Some(deeper) = cause.and_then(|cause| cause.source()) {
         cause = Some(deeper);
@@ -67,8 +67,7 @@ pub(crate) async fn search(peers: &Peers, member: u64) -> Result<(), Vec<Failure
     join_all(others.map(|(other, address)| async move { send_hello(peers, other, &address, Lane::Control).await }))
         .await;
     let answers = peers.addresses.candidates(member).into_iter().map(|address| async move {
-        let (cluster, own) = (&peers.headers.cluster, peers.headers.id);
-        let answer = hello(peers, cluster, own, 0, member, &address).await;
+        let answer = hello(peers, 0, member, &address).await;
         (address, answer)
     });
     let mut failures = Vec::new();

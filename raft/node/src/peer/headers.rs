@@ -1,12 +1,17 @@
 //! The header of every peer message: protocol version, cluster, sender and addressee. A message with a wrong one is
 //! refused.
 
+use std::sync::Arc;
+
 use api_proto::peer as pb;
+use parking_lot::RwLock;
+use raft_admission::is_same_founding;
 use tonic::{Request, Status};
 
 use crate::certificates::revocations::Revocations;
 use crate::peer::identity::PeerIdentity;
 use crate::state::removed_ids::RemovedIds;
+use crate::types::StoredMembership;
 
 /// The version of the peer protocol. Peers with another version are refused.
 pub const PROTOCOL_VERSION: u32 = 1;
@@ -20,6 +25,8 @@ pub(crate) struct MessageHeaders {
     /// Messages of these members are refused.
     pub(crate) removed_ids: RemovedIds,
     pub(crate) revocations: Revocations,
+    /// The committed membership, for the births of its founders.
+    pub(crate) membership: Arc<RwLock<Arc<StoredMembership>>>,
     /// The peer whose call the messages belong to; `None` for answers to this member's own calls.
     pub(crate) caller: Option<PeerIdentity>,
 }
@@ -32,7 +39,29 @@ impl MessageHeaders {
 
     /// The header of a message to a peer.
     pub(crate) fn to(&self, peer: u64) -> Option<pb::Header> {
-        Some(pb::Header { protocol: PROTOCOL_VERSION, cluster: self.cluster.clone(), from: self.id, to: peer })
+        Some(pb::Header {
+            protocol: PROTOCOL_VERSION,
+            cluster: self.cluster.clone(),
+            from: self.id,
+            to: peer,
+            founder_birth: self.founder_birth(peer),
+        })
+    }
+
+    /// Founders have the lowest ids, so this is a founder's birth if one of the two members is a founder.
+    pub(crate) fn founder_birth(&self, peer: u64) -> u64 {
+        self.membership.read().get_node(&peer.min(self.id)).map_or(0, |founder| founder.birth)
+    }
+
+    /// Checks what a peer sent as its [`Self::founder_birth`].
+    pub(crate) fn check_founding(&self, peer: u64, birth: u64) -> Result<(), Status> {
+        if is_same_founding(self.founder_birth(peer), birth) {
+            return Ok(());
+        }
+        Err(Status::failed_precondition(format!(
+            "members {peer} and {} belong to two clusters that were both founded as {}. Both keep their data: stop the masters of the one that you do not want",
+            self.id, self.cluster
+        )))
     }
 
     /// Checks the header of a message that arrived, and returns the sender.
@@ -47,6 +76,7 @@ impl MessageHeaders {
         if header.to != self.id {
             return Err(Status::failed_precondition(format!("this is member {}, not {}", self.id, header.to)));
         }
+        self.check_founding(header.from, header.founder_birth)?;
         if let Some(caller) = &self.caller {
             caller.check(header.from, &self.revocations)?;
         }
@@ -79,7 +109,8 @@ mod tests {
 
     #[test]
     fn a_wrong_header_is_refused_with_the_reason() {
-        let good = pb::Header { protocol: PROTOCOL_VERSION, cluster: "c1".to_owned(), from: 1, to: 2 };
+        let good =
+            pb::Header { protocol: PROTOCOL_VERSION, cluster: "c1".to_owned(), from: 1, to: 2, founder_birth: 0 };
         let check = |change: &dyn Fn(&mut pb::Header), expected: &str| {
             let mut header = good.clone();
             change(&mut header);

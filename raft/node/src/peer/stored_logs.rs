@@ -7,8 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_proto::peer as pb;
 use parking_lot::Mutex;
+use raft_admission::Position;
 
-use crate::types::{LogId, RaftMetrics};
+use crate::peer::convert;
+use crate::types::{RaftMetrics, position};
 
 /// The entries stored by each member, and the members that were found to have lost some.
 #[derive(Debug, Default)]
@@ -16,16 +18,20 @@ pub(crate) struct StoredLogs(Mutex<KnownLogs>);
 
 #[derive(Debug, Default)]
 struct KnownLogs {
-    entries: BTreeMap<u64, u64>,
+    entries: BTreeMap<u64, Position>,
     rolled_back: BTreeSet<u64>,
 }
 
 impl StoredLogs {
     /// Takes in what a leader says of all members. For each member the highest number counts.
-    pub(crate) fn update(&self, logs: impl IntoIterator<Item = (u64, u64)>) {
+    pub(crate) fn update(&self, logs: impl IntoIterator<Item = (u64, Position)>) {
         let mut known = self.0.lock();
         let before = std::mem::take(&mut known.entries);
-        let highest = |(id, entries): (u64, u64)| (id, entries.max(before.get(&id).copied().unwrap_or(0)));
+        // Part by part, because a leader of an earlier release reports only the entries.
+        let highest = |(id, now): (u64, Position)| {
+            let before = before.get(&id).copied().unwrap_or_default();
+            (id, Position { leader: now.leader.max(before.leader), entries: now.entries.max(before.entries) })
+        };
         known.entries = logs.into_iter().map(highest).collect();
         let KnownLogs { entries, rolled_back } = &mut *known;
         rolled_back.retain(|id| entries.contains_key(id));
@@ -33,12 +39,21 @@ impl StoredLogs {
 
     /// The numbers of all members, as the peer protocol has them.
     pub(crate) fn to_pb(&self) -> Vec<pb::StoredLog> {
-        self.0.lock().entries.iter().map(|(id, entries)| pb::StoredLog { id: *id, entries: *entries }).collect()
+        self.0
+            .lock()
+            .entries
+            .iter()
+            .map(|(id, stored)| pb::StoredLog {
+                id: *id,
+                entries: stored.entries,
+                stored_by: Some(convert::ballot_to_pb(stored.leader)),
+            })
+            .collect()
     }
 
-    /// How many entries a member had stored; 0 when that is not known.
-    pub(crate) fn entries(&self, id: u64) -> u64 {
-        self.0.lock().entries.get(&id).copied().unwrap_or(0)
+    /// What a member is known to have stored.
+    pub(crate) fn stored(&self, id: u64) -> Position {
+        self.0.lock().entries.get(&id).copied().unwrap_or_default()
     }
 
     /// Marks a member that lacks entries which it had stored.
@@ -53,19 +68,10 @@ impl StoredLogs {
 }
 
 /// How many committed entries each member has stored, as a leader knows it.
-pub(crate) fn stored_entries(now: &RaftMetrics) -> Vec<(u64, u64)> {
-    let entries = |id: Option<LogId>| id.map_or(0, |id| id.index + 1);
-    let committed = entries(now.cluster_committed);
+pub(crate) fn stored_entries(now: &RaftMetrics) -> Vec<(u64, Position)> {
     let matched = |id: u64| now.replication.as_ref().and_then(|all| all.get(&id).copied().flatten());
     let members = now.membership_config.membership().nodes();
-    members.map(|(id, _)| (*id, entries(matched(*id)).min(committed))).collect()
-}
-
-/// Why a member with so many entries must not go on, when it had `stored` more; else `None`.
-pub(crate) fn check_rollback(entries: u64, stored: u64) -> Option<String> {
-    (entries < stored).then(|| {
-        format!("its disk went back in time: its log ends after entry {entries}, and it had stored {stored} entries")
-    })
+    members.map(|(id, _)| (*id, position(matched(*id).min(now.cluster_committed)))).collect()
 }
 
 #[cfg(test)]
@@ -75,18 +81,12 @@ mod tests {
     #[test]
     fn the_highest_number_counts_while_a_member_belongs() {
         let logs = StoredLogs::default();
-        logs.update([(1, 10), (2, 7), (3, 9)]);
+        let at = |(id, entries)| (id, Position { entries, ..Position::default() });
+        logs.update([(1, 10), (2, 7), (3, 9)].map(at));
         logs.set_rolled_back(3);
         // From another leader, which knows less.
-        logs.update([(1, 12), (2, 0)]);
-        assert_eq!([1, 2, 3].map(|id| logs.entries(id)), [12, 7, 0]);
+        logs.update([(1, 12), (2, 0)].map(at));
+        assert_eq!([1, 2, 3].map(|id| logs.stored(id).entries), [12, 7, 0]);
         assert!(!logs.is_rolled_back(3), "the member is gone");
-    }
-
-    #[test]
-    fn a_log_shorter_than_what_was_stored_is_a_rollback() {
-        for (entries, stored, expected) in [(5, 0, false), (5, 5, false), (9, 5, false), (5, 6, true)] {
-            assert_eq!(check_rollback(entries, stored).is_some(), expected, "{entries} of {stored}");
-        }
     }
 }

@@ -15,5 +15,5 @@ pub(crate) mod readiness;
 pub(crate) fn confirmer(context: &Context, writes: Arc<PendingWrites>) -> ReadIndexConfirmer {
     let Context { raft, peers, leader, metrics, .. } = context.clone();
     let standings = Standings::new(raft.clone(), writes);
-    ReadIndexConfirmer { raft, standings, peers, leader, metrics }
+    ReadIndexConfirmer { gate: context.gate.clone(), raft, standings, peers, leader, metrics }
 }

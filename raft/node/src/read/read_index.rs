@@ -13,6 +13,7 @@ use planted_bugs::planted;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
+use crate::admission::gate::Gate;
 use crate::burst::{self, BurstSender};
 use crate::leader::LeaderView;
 use crate::metrics::Metrics;
@@ -35,15 +36,6 @@ pub(crate) struct PendingRead {
     /// Whether this member must confirm it as the leader: a follower asks.
     leader_only: bool,
     index: oneshot::Sender<u64>,
-}
-
-#[cfg(test)]
-impl PendingRead {
-    /// Confirms the index of the read.
-    pub(crate) fn confirm(self, index: u64) {
-        // An error: the reader has given up.
-        let _ = self.index.send(index);
-    }
 }
 
 /// Takes requests for a read index.
@@ -71,6 +63,7 @@ impl ReadIndexQueue {
 /// Confirms read indexes, one round after the other. Reads that arrive during a round share the next one, for a round
 /// may serve only reads that began before it.
 pub(crate) struct ReadIndexConfirmer {
+    pub(crate) gate: Arc<Gate>,
     pub(crate) raft: Raft,
     pub(crate) standings: Standings,
     pub(crate) peers: Arc<Peers>,
@@ -167,6 +160,10 @@ impl ReadIndexConfirmer {
 
     /// One attempt to confirm an index.
     async fn round(&self, requests: &mut PeerRequests, view: &LeaderView) -> Option<u64> {
+        // The request carries this member's vote, which counts for the quorum.
+        if !self.gate.is_open() {
+            return None;
+        }
         match view.leader? {
             leader if leader == *self.raft.node_id() => self.confirm(requests).await,
             leader => self.ask_leader(requests, leader, &view.address).await,

@@ -9,7 +9,6 @@ use crate::members::admin::AdminClient;
 use crate::repair::step_down::StepDown;
 
 pub(crate) mod rebuild;
-pub(crate) mod rollback;
 pub(crate) mod step_down;
 
 /// Starts to wait for damage: then this member steps down and fences itself.

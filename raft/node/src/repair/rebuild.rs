@@ -4,18 +4,16 @@
 //! Its old data are moved aside only after it has joined. While it cannot (no quorum is left, or it is the only member)
 //! they stay where they are, for people to look at.
 
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use raft_log::{DataFolder, Error, Identity};
 
 use crate::config::NodeConfig;
-use crate::environment::simulation::{RandomSource, is_simulated, run_blocking};
+use crate::data_folder::SharedParts;
+use crate::environment::simulation::{RandomSource, run_blocking};
 use crate::fence;
 use crate::log::disk::LogDisk;
-use crate::members::join;
-use crate::peer::connections::Peers;
 use crate::types::LogId;
 
 /// The files and folders with a member's data, in its data folder.
@@ -23,6 +21,11 @@ const DATA: [&str; 5] = ["log", "state", "snapshots", "incoming", "identity"];
 
 /// The folder, in the data folder, that they are moved to. The next rebuild overwrites it; people may remove it.
 const ASIDE: &str = "damaged";
+
+/// If this folder exists, it takes the data of this member id in place of [`ASIDE`], and nothing overwrites it.
+pub(crate) fn diverged_folder(data_dir: &Path, member: u64) -> PathBuf {
+    data_dir.join(format!("diverged-{member}"))
+}
 
 /// Why a data folder is not opened.
 pub(crate) enum OpenError {
@@ -61,50 +64,58 @@ pub(crate) fn check_log_and_state(log: &LogDisk, applied: Option<LogId>) -> Resu
     Ok(())
 }
 
-/// Makes the folder of a fenced member that of a new one without data. Waits until it has joined the cluster.
-pub(crate) async fn rejoin(
-    config: &Arc<NodeConfig>,
-    peers: impl FnOnce(&Identity) -> Peers,
-    why: &str,
-) -> Result<(), OpenError> {
-    if config.initial_members.len() < 2 && config.peers.is_empty() {
-        let advice = "there is no other member to rebuild it from; restore a backup into an empty directory";
-        return Err(OpenError::Fenced(format!("{why}; {advice}")));
+/// The data folder of a fenced member, closed and locked.
+pub(crate) struct FencedFolder {
+    path: PathBuf,
+    /// `None` where the disk is simulated.
+    lock: Option<DataFolder>,
+    /// With a new birth, so that no member takes it for the one that it was.
+    pub(crate) identity: Identity,
+}
+
+impl FencedFolder {
+    pub(crate) async fn lock(config: &NodeConfig, shared: &SharedParts) -> io::Result<Self> {
+        let path = config.data_dir.clone();
+        let configured = Identity { cluster: config.cluster_id.clone(), member: 0, birth: RandomSource.id() };
+        let environment = shared.hooks.environment.clone();
+        run_blocking(move || {
+            let lock = if environment.is_some() { None } else { Some(DataFolder::lock(&path)?) };
+            // A recovered cluster has another id than it was configured with.
+            let identity = match Identity::read(&path) {
+                Ok(Some(known)) if !known.cluster.is_empty() => Identity { birth: configured.birth, ..known },
+                _ => configured,
+            };
+            Ok(Self { path, lock, identity })
+        })
+        .await
     }
-    if is_simulated() {
-        // Simulated disks are never damaged, so this is a finding of the simulation.
-        return Err(OpenError::Fenced(why.to_owned()));
+
+    /// Makes the fence outlast this process.
+    pub(crate) async fn mark(&self, why: &str) -> io::Result<()> {
+        let path = self.path.clone();
+        let why = why.to_owned();
+        run_blocking(move || fence::set(&path, &why)).await
     }
-    tracing::error!("this member is fenced: {why}; it serves nothing until it has rejoined");
-    let (folder, reason, configured) = (config.data_dir.clone(), why.to_owned(), config.cluster_id.clone());
-    let (lock, cluster) = run_blocking(move || {
-        let lock = DataFolder::lock(&folder)?;
-        fence::set(&folder, &reason)?;
-        // A recovered cluster has another id than it was configured with.
-        let known = Identity::read(&folder).ok().flatten();
-        Ok((lock, known.map_or(configured, |known| known.cluster)))
-    })
-    .await?;
-    // With a new birth, so that no member takes it for the one that it was.
-    let asking = Identity { cluster, member: config.id, birth: RandomSource.id() };
-    let joined = join::rejoin(config, &asking, &peers(&asking)).await?;
-    let folder = config.data_dir.clone();
-    run_blocking(move || {
-        move_aside(&folder)?;
-        joined.write(&folder)?;
-        fence::clear(&folder)?;
-        drop(lock);
-        Ok(())
-    })
-    .await?;
-    Ok(())
+
+    /// Makes it the empty folder of a member that has joined with this id.
+    pub(crate) async fn rebuild(self, member: u64, why: &str) -> io::Result<()> {
+        self.mark(why).await?;
+        run_blocking(move || {
+            let diverged = diverged_folder(&self.path, self.identity.member);
+            move_aside(&self.path, &if diverged.exists() { diverged } else { self.path.join(ASIDE) })?;
+            Identity { member, ..self.identity }.write(&self.path)?;
+            fence::clear(&self.path)?;
+            drop(self.lock);
+            Ok(())
+        })
+        .await
+    }
 }
 
 /// Moves the old data aside. It can be repeated after an interruption: the marker of the fence is there until all is
 /// done.
-fn move_aside(folder: &Path) -> io::Result<()> {
-    let aside = folder.join(ASIDE);
-    fs::create_dir_all(&aside)?;
+fn move_aside(folder: &Path, aside: &Path) -> io::Result<()> {
+    fs::create_dir_all(aside)?;
     for name in DATA {
         let (from, to) = (folder.join(name), aside.join(name));
         if !from.exists() {
@@ -115,7 +126,7 @@ fn move_aside(folder: &Path) -> io::Result<()> {
         }
         fs::rename(from, to)?;
     }
-    fs::File::open(&aside)?.sync_all()?;
+    fs::File::open(aside)?.sync_all()?;
     fs::File::open(folder)?.sync_all()
 }
 
@@ -132,8 +143,8 @@ mod tests {
             fs::write(path.join("log/rocksdb/000001.log"), life).expect("a file");
             fs::write(path.join("identity"), life).expect("a file");
             fs::write(path.join("in-use-by"), "1").expect("a file");
-            move_aside(path).expect("moved aside");
-            move_aside(path).expect("again, after an interruption");
+            move_aside(path, &path.join(ASIDE)).expect("moved aside");
+            move_aside(path, &path.join(ASIDE)).expect("again, after an interruption");
             assert_eq!(fs::read_to_string(path.join("damaged/log/rocksdb/000001.log")).expect("a file"), life);
             assert_eq!(fs::read_to_string(path.join("damaged/identity")).expect("a file"), life);
             assert!(!path.join("log").exists() && path.join("in-use-by").exists());

@@ -1,13 +1,15 @@
-//! The gRPC service of the peer protocol. It is open before this member knows its id. Until then it answers hello
-//! alone.
+//! The gRPC service of the peer protocol. It is open before this member knows its id. Until it is admitted it
+//! answers hello alone.
 
 use std::sync::{Arc, OnceLock};
 
 use api_proto::peer as pb;
 use api_proto::peer::peer_server::Peer;
+use raft_admission::Reply;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::members::join::Callers;
+use crate::admission::gate::Gate;
+use crate::config::NodeConfig;
 use crate::peer::headers::check_cluster;
 use crate::peer::identity::PeerIdentity;
 use crate::service::append::AppendStream;
@@ -18,17 +20,33 @@ use crate::service::handlers::{PeerHandlers, ReadIndexStream};
 #[derive(Clone)]
 pub(crate) struct PeerService {
     pub(crate) cluster: String,
-    /// The birth of the data folder, see `members/join.rs`.
-    pub(crate) birth: u64,
-    pub(crate) callers: Arc<Callers>,
+    pub(crate) config: Arc<NodeConfig>,
+    pub(crate) gate: Arc<Gate>,
     /// Set once this member runs.
     pub(crate) handlers: Arc<OnceLock<PeerHandlers>>,
 }
 
 impl PeerService {
+    /// The handlers of an admitted member.
     fn handlers(&self) -> Result<&PeerHandlers, Status> {
-        self.handlers.get().ok_or_else(|| Status::unavailable("this member has not started"))
+        let handlers = self.handlers.get().ok_or_else(not_started)?;
+        self.gate.check().map(|()| handlers)
     }
+
+    fn hello_before_raft(&self, request: &pb::HelloRequest) -> Result<pb::HelloResponse, Status> {
+        let answer = match self.gate.reply().ok_or_else(not_started)? {
+            Reply::Empty(birth) => pb::HelloResponse { birth, ..pb::HelloResponse::default() },
+            _ => pb::HelloResponse { begun: true, has_lost_log: true, ..pb::HelloResponse::default() },
+        };
+        if request.from != 0 && !self.config.is_first_member(request.from) {
+            self.gate.record_caller(&request.peer_address);
+        }
+        Ok(answer)
+    }
+}
+
+fn not_started() -> Status {
+    Status::unavailable("this member has not started")
 }
 
 #[tonic::async_trait]
@@ -99,12 +117,10 @@ impl Peer for PeerService {
         let caller = PeerIdentity::of(&request);
         let request = request.into_inner();
         check_cluster(&self.cluster, request.protocol, &request.cluster)?;
-        let empty = || {
-            self.callers.lock().insert(request.from, request.peer_address.clone());
-            pb::HelloResponse { birth: self.birth, ..pb::HelloResponse::default() }
-        };
-        let answer = |handlers: &PeerHandlers| handlers.hello(&request, caller.as_ref(), self.birth);
-        Ok(Response::new(self.handlers.get().map_or_else(empty, answer)))
+        match self.handlers.get() {
+            Some(handlers) => Ok(Response::new(handlers.hello(&request, caller.as_ref()))),
+            None => self.hello_before_raft(&request).map(Response::new),
+        }
     }
 
     async fn enlist(&self, request: Request<pb::EnlistRequest>) -> Result<Response<pb::EnlistResponse>, Status> {
@@ -115,7 +131,7 @@ impl Peer for PeerService {
     }
 
     async fn compare(&self, request: Request<pb::CompareRequest>) -> Result<Response<pb::CompareResponse>, Status> {
-        self.handlers()?.compare(request).await
+        self.handlers.get().ok_or_else(not_started)?.compare(request).await
     }
 
     async fn administer(

@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::admission::facts;
 use crate::election::voter::{Event, Voter};
 use crate::leases::replication::DeadlineTable;
 use crate::leases::request::LeaseQueue;
@@ -21,10 +22,10 @@ use crate::peer::convert;
 use crate::peer::headers::MessageHeaders;
 use crate::peer::identity::PeerIdentity;
 use crate::peer::snapshot_transfer::SnapshotReceiver;
-use crate::peer::stored_logs::{check_rollback, stored_entries};
+use crate::peer::stored_logs::stored_entries;
 use crate::propose::batch::QueuedProposal;
 use crate::propose::manager_window::ManagerWindow;
-use crate::raft::{Raft, raft_stopped, read_state};
+use crate::raft::{Raft, raft_stopped};
 use crate::read::pair::Standings;
 use crate::read::read_index::ReadIndexQueue;
 use crate::service::append::{self, AppendContext, AppendStream};
@@ -46,6 +47,10 @@ pub(crate) struct PeerHandlers {
     pub(crate) responder: Arc<HashResponder>,
     /// Whether this is a first member. Then the cluster may not be formed yet.
     pub(crate) is_first_member: bool,
+    /// Whether it had entries at its start. Raft's metrics show them a moment later.
+    pub(crate) had_entries: bool,
+    /// The birth of the data directory.
+    pub(crate) birth: u64,
 }
 
 /// Answers to requests for a read index.
@@ -194,12 +199,7 @@ impl PeerHandlers {
         Ok(Response::new(pb::DeadlinesResponse { header, accepted: is_applied && follows, copy }))
     }
 
-    pub(crate) fn hello(
-        &self,
-        request: &pb::HelloRequest,
-        caller: Option<&PeerIdentity>,
-        birth: u64,
-    ) -> pb::HelloResponse {
+    pub(crate) fn hello(&self, request: &pb::HelloRequest, caller: Option<&PeerIdentity>) -> pb::HelloResponse {
         let (from, addresses) = (request.from, &self.admin.peers.addresses);
         let (id, removed) = (self.headers().id, self.headers().removed_ids.contains(from));
         if caller.is_some_and(|caller| !caller.validity.is_valid()) {
@@ -217,23 +217,32 @@ impl PeerHandlers {
         let (from, logs) = (request.from, &self.admin.peers.stored_logs);
         // A leader knows more than it has told the others.
         logs.update(stored_entries(&metrics));
-        let stored = logs.entries(from);
-        if is_genuine
-            && request.entries > 0
-            && let Some(why) = check_rollback(request.entries, stored)
-        {
+        let stored = logs.stored(from);
+        if is_genuine && (1..stored.entries).contains(&request.entries) {
             logs.set_rolled_back(from);
-            self.admin.peers.log_refusal(from, &format!("member {from} rejoins with a new id: {why}"));
+            self.admin
+                .peers
+                .log_refusal(from, &format!("member {from} rejoins with a new id: its disk went back in time"));
         }
         let membership = metrics.membership_config.membership();
+        if from != 0 && from != id && !removed && membership.get_node(&from).is_none() {
+            self.append.member.gate.record_caller(&request.peer_address);
+        }
+        let masters = facts::masters(membership, id, addresses).into_iter().filter(|(master, _)| *master != from);
         let is_committed = metrics.committed_membership_config.membership().nodes().next().is_some();
         pb::HelloResponse {
-            birth,
+            birth: self.birth,
             formed: is_committed || !self.is_first_member,
             yours: membership.get_node(&from).map_or(0, |address| address.birth),
             removed,
-            begun: membership.nodes().next().is_some() || !self.is_first_member,
-            stored,
+            begun: membership.nodes().next().is_some() || self.had_entries || !self.is_first_member,
+            has_lost_log: false,
+            stored: stored.entries,
+            stored_by: Some(convert::ballot_to_pb(stored.leader)),
+            vote: Some(convert::vote_to_pb(&metrics.vote)),
+            last: self.raft().data_metrics().borrow_watched().last_log.as_ref().map(convert::log_id_to_pb),
+            masters: masters.map(|(id, address)| pb::PeerAddress { id, address }).collect(),
+            founder_birth: self.headers().founder_birth(from),
             id,
             names: membership.nodes().map(|(id, known)| pb::MemberName { id: *id, name: known.name.clone() }).collect(),
             others: addresses.reached().into_iter().map(|(id, address)| pb::PeerAddress { id, address }).collect(),
@@ -272,26 +281,20 @@ impl PeerHandlers {
     ) -> Result<Response<pb::CompareResponse>, Status> {
         let header = self.headers().to(self.sender(&request, request.get_ref().header.as_ref())?);
         let request = request.into_inner();
-        self.check_own_log(&request.logs).await;
-        Ok(Response::new(self.responder.respond(&request, header).await))
-    }
+        let gate = &self.append.member.gate;
+        let logs = &self.admin.peers.stored_logs;
+        logs.update(request.logs.iter().map(|log| (log.id, convert::position_from_pb(log.entries, log.stored_by))));
+        // A disk can go back in time under a running process, as in a VM that is resumed from a snapshot.
+        let stored = logs.stored(self.headers().id);
+        if self.responder.applied.borrow().index + 1 < stored.entries {
+            gate.record_request(stored);
+        }
+        gate.check()?;
 
-    /// Fences this member when it lacks entries that it had stored: its disk went back in time while it ran, as in a VM
-    /// that is resumed from a snapshot.
-    async fn check_own_log(&self, logs: &[pb::StoredLog]) {
-        let known = &self.admin.peers.stored_logs;
-        known.update(logs.iter().map(|log| (log.id, log.entries)));
-        let stored = known.entries(self.headers().id);
-        // Applied entries are in the log: mostly there is no need to ask the Raft core.
-        if self.responder.applied.borrow().index + 1 >= stored {
-            return;
+        if (1..self.raft().metrics().borrow_watched().current_term).contains(&request.term) {
+            return Err(Status::unavailable("the sender is a deposed leader"));
         }
-        let end = read_state(self.raft(), |state| state.log_ids.last().copied()).await;
-        // When the core has stopped, the status publisher notices.
-        let Some(end) = end else { return };
-        if let Some(why) = check_rollback(end.map_or(0, |id| id.index + 1), stored) {
-            self.responder.fence.fence(&why);
-        }
+        Ok(Response::new(self.responder.respond(&request, header).await))
     }
 
     pub(crate) async fn administer(

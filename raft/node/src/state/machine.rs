@@ -34,7 +34,7 @@ use crate::state::pending_proposals::PendingProposals;
 use crate::state::reader::{ExpiredHistory, StateReader};
 use crate::state::removed_ids::RemovedIds;
 use crate::threads::worker::Worker;
-use crate::types::{Entry, LogId, MemberAddress, Payload, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// Raft's thread looks for the end of an apply at the next commit, or after so long. Callers get their outcomes from the thread that
 /// applies, so a wake-up for each end would serve nobody.
@@ -394,10 +394,9 @@ impl StateMachine {
         self.checkpoints.clone()
     }
 
-    /// The members by the membership that is applied.
-    pub(crate) fn members(&self) -> Vec<MemberAddress> {
-        let position = self.position.borrow();
-        position.last_membership.membership().nodes().map(|(id, address)| (*id, address.peer.clone())).collect()
+    /// The membership that is applied.
+    pub(crate) fn membership(&self) -> StoredMembership {
+        self.position.borrow().last_membership.clone()
     }
 
     /// The last entry that is applied; `None` when there is none.

@@ -2,6 +2,7 @@
 
 #![allow(missing_docs)]
 
+mod admission;
 mod cluster;
 mod damage;
 mod faults;

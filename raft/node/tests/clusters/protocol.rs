@@ -36,7 +36,7 @@ fn ask(header: Option<Header>) -> VoteRequest {
 async fn messages_with_a_wrong_header_are_refused() {
     let cluster = Cluster::start(1).await;
     let mut client = client(&cluster, MASTERS_GROUP).await;
-    let good = Header { protocol: PROTOCOL_VERSION, cluster: "test".to_owned(), from: 2, to: 1 };
+    let good = Header { protocol: PROTOCOL_VERSION, cluster: "test".to_owned(), from: 2, to: 1, founder_birth: 0 };
     for (header, reason) in [
         (Header { protocol: 99, ..good.clone() }, "peer protocol version 99 is not supported, only 1"),
         (Header { cluster: "x".to_owned(), ..good.clone() }, "this member belongs to cluster test, not to x"),
@@ -62,7 +62,13 @@ async fn only_certificates_of_members_are_accepted() {
 async fn a_message_that_needs_no_answer_gets_one_only_when_refused() {
     let cluster = Cluster::start(1).await;
     let append = |term, needs_no_answer| AppendRequest {
-        header: Some(Header { protocol: PROTOCOL_VERSION, cluster: "test".to_owned(), from: 2, to: 1 }),
+        header: Some(Header {
+            protocol: PROTOCOL_VERSION,
+            cluster: "test".to_owned(),
+            from: 2,
+            to: 1,
+            founder_birth: 0,
+        }),
         leader: Some(Ballot { term, candidate: 2, granted_by_quorum: true }),
         needs_no_answer,
         ..AppendRequest::default()

@@ -142,6 +142,7 @@ async fn start(config: &Config, peer_port: &PeerPort) -> Result<Arc<Node>> {
         compaction: config.compaction,
         limits: Limits { proposal_bytes: limits.proposal_bytes + config.api.request_bytes_max, ..limits },
         scrub: Scrub::default(),
+        member_list: Default::default(),
         autopilot: Autopilot {
             fresh: autopilot.fresh.max(config.timing.heartbeat * 4),
             allows_even_voters: true,

@@ -192,7 +192,7 @@ pub async fn become_member(args: &Args, installation: &Installation) -> Result<r
     };
     let joined = tokio::time::timeout(args.timeout, trireme_join::run(&options)).await;
     let joined = joined.context("timed out waiting for the cluster to accept this master (--timeout)")??;
-    Ok(raft_node::Identity { cluster: joined.cluster_id, member: joined.id, birth: rand::random::<u64>().max(1) })
+    Ok(raft_node::Identity { cluster: joined.cluster_id, member: joined.id, birth: 0 })
 }
 
 /// Adds names to those that masters put into their certificates when they join.

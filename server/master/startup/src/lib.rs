@@ -235,6 +235,7 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
                 ..Limits::default()
             },
             scrub: Scrub { every: Duration::from_secs(args.scrub_every), bytes_per_second: args.scrub_rate },
+            member_list: Default::default(),
             autopilot: Autopilot {
                 fresh: Autopilot::default().fresh.max(Duration::from_millis(args.heartbeat_interval) * 4),
                 ..Autopilot::default()
@@ -375,7 +376,7 @@ fn serve(
         let mut tasks = Tasks::default();
         tasks.spawn_background(report_memory_limit(node.metrics().clone()));
         if let Some(list) = member_list {
-            tasks.spawn_background(list.keep(node.cluster_id().to_owned(), node.status()));
+            tasks.spawn_background(list.keep(node.clone()));
         }
         duties.start(&mut tasks, &node, &data_dir, kubernetes.as_ref());
         if let Some((plan, target)) = backups {

@@ -196,6 +196,7 @@ impl World {
             timing: self.settings.timing,
             compaction: self.settings.compaction,
             limits: self.settings.limits,
+            member_list: Default::default(),
             autopilot: self.settings.autopilot,
             scrub: raft_node::Scrub::default(),
             level: raft_node::FEATURE_LEVEL,

@@ -242,6 +242,7 @@ impl Cluster {
             timing: self.timings.get(slot as usize - 1).copied().unwrap_or_default(),
             compaction: self.compaction,
             limits: self.limits,
+            member_list: Default::default(),
             autopilot: self.autopilot,
             scrub: self.scrub,
             level: raft_node::FEATURE_LEVEL,

@@ -1,19 +1,18 @@
 //! The member list: a file outside the data directory in which a master records the other members of its cluster.
 //!
-//! First members found a cluster when all of them have empty data directories. That proves nothing about masters that joined later,
-//! which `--member` does not name. A master whose list has such a member founds no cluster: it waits, and rejoins under a new id.
-//! A master without a list first waits a moment for such a member to call.
+//! It outlasts a data directory that is lost or put back, and tells admission that a cluster exists, where, and how far this master's
+//! log had come (`docs/internals/admission.md`).
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use api_json::{Value, json};
-use raft_node::{Identity, NodeConfig};
-use raft_state::store::StoreStatus;
-use tokio::sync::watch;
+use raft_node::{Ballot, Identity, Node, NodeConfig, Position};
+use raft_state::store::Store;
 
 /// The pause after a failed write: a full disk may have room again, and a read-only one must not fill the log.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
@@ -29,6 +28,7 @@ pub(crate) struct MemberList {
     configured_id: String,
     /// The file's content; null when there is none for this cluster.
     content: Value,
+    data_dir: PathBuf,
 }
 
 impl MemberList {
@@ -38,7 +38,7 @@ impl MemberList {
         // The store reports a damaged identity itself.
         let identity = Identity::read(&config.data_dir).ok().flatten();
         let has_id = identity.as_ref().is_some_and(|identity| identity.member != 0);
-        let content = match read(&path) {
+        let mut content = match read(&path) {
             Ok(content) => content,
             Err(error) if has_id => {
                 tracing::warn!("replacing {}, which is unreadable: {error:#}", path.display());
@@ -49,7 +49,15 @@ impl MemberList {
                 return Err(error.context(format!("{} is unreadable; if its cluster exists, {advice}", path.display())));
             }
         };
-        let mut list = Self { path, configured_id: config.cluster_id.clone(), content: Value::Null };
+        let mut list = Self {
+            path,
+            configured_id: config.cluster_id.clone(),
+            content: Value::Null,
+            data_dir: config.data_dir.clone(),
+        };
+        let is_local = config.peer_address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
+        config.timing.founding_delay = if is_local { FOUNDING_DELAY_ON_LOOPBACK } else { FOUNDING_DELAY };
+
         let cluster_id = content["clusterId"].as_str().unwrap_or_default();
         // A restored or recovered data directory belongs to a new cluster.
         let is_same_cluster = match &identity {
@@ -57,43 +65,36 @@ impl MemberList {
             None => content["configuredClusterId"] == config.cluster_id.as_str() || config.cluster_id == cluster_id,
         };
         if cluster_id.is_empty() || !is_same_cluster {
-            // Several first members ask each other.
-            if config.initial_members.len() == 1 {
-                let is_local =
-                    config.peer_address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
-                config.timing.founding_delay = if is_local { FOUNDING_DELAY_ON_LOOPBACK } else { FOUNDING_DELAY };
-            }
             return Ok(list);
         }
         // A restored or recovered cluster has another id than the configured one.
         cluster_id.clone_into(&mut config.cluster_id);
-        let peers: Vec<String> = api_json::from_value(content["peers"].clone())?;
-        let is_first = |address: &String| config.initial_members.iter().any(|first| first.peer_address == *address);
-        let later: Vec<String> = peers.into_iter().filter(|address| !is_first(address)).collect();
-        if !later.is_empty() && !config.initial_members.is_empty() {
-            config.id = 0;
-            if !has_id {
-                tracing::warn!(
-                    "this master has lost its data, and waits to rejoin its cluster at {}. If the others have no quorum without it, \
-                     run `trireme cluster recover` on one of them. If all are lost, restore a backup, or delete {} to start empty",
-                    later.join(", "),
-                    list.path.display()
-                );
-            }
+        config.member_list.peers = api_json::from_value(content["peers"].clone())?;
+        config.member_list.stored = stored_position(&content, &owner(identity.as_ref()));
+        // A directory that is restored from a backup again has the same id and birth, and a new log.
+        if config.member_list.stored == Position::default() {
+            content["stored"] = Value::Null;
         }
-        config.peers.retain(|address| !later.contains(address));
-        config.peers.extend(later);
         list.content = content;
         Ok(list)
     }
 
     /// Keeps the file current for as long as the store runs.
-    pub(crate) async fn keep(mut self, cluster_id: String, mut status: watch::Receiver<StoreStatus>) {
+    pub(crate) async fn keep(mut self, node: Arc<Node>) {
+        let mut status = node.status();
+        let owner = owner(Identity::read(&self.data_dir).ok().flatten().as_ref());
+        let mut stored = stored_position(&self.content, &owner);
         loop {
             let now = status.borrow_and_update().clone();
             let others = now.members.iter().filter(|member| member.name != now.name);
             let peers: Value = others.map(|member| member.peer_address.as_str()).collect();
-            let content = json!({"clusterId": cluster_id.as_str(), "configuredClusterId": self.configured_id.as_str(), "peers": peers});
+            let content = json!({
+                "clusterId": node.cluster_id(),
+                "configuredClusterId": self.configured_id.as_str(),
+                "peers": peers,
+                "owner": owner.clone(),
+                "stored": {"term": stored.leader.term, "leader": stored.leader.candidate, "entries": stored.entries},
+            });
             // A master that catches up passes through earlier memberships, which must not replace a later one.
             let is_current = now.ready && now.members.iter().any(|member| member.id == now.id);
             let is_first_list = self.content.is_null() && now.members.len() > 1;
@@ -107,11 +108,26 @@ impl MemberList {
                 }
                 self.content = content;
             }
-            if status.changed().await.is_err() {
-                return;
+            tokio::select! {
+                changed = status.changed() => if changed.is_err() { return },
+                Some(later) = node.stored_membership(stored) => stored = later,
             }
         }
     }
+}
+
+/// The data directory that a recorded position belongs to. Ids and births have 64 bits, which JSON's numbers may not.
+fn owner(identity: Option<&Identity>) -> Value {
+    identity.map_or(Value::Null, |known| json!({"member": known.member.to_string(), "birth": known.birth.to_string()}))
+}
+
+/// The position that a list records for this data directory. Lists of releases up to 0.3.0 have none.
+fn stored_position(content: &Value, owner: &Value) -> Position {
+    if content["owner"] != *owner {
+        return Position::default();
+    }
+    let number = |name: &str| content["stored"][name].as_u64().unwrap_or(0);
+    Position { leader: Ballot { term: number("term"), candidate: number("leader") }, entries: number("entries") }
 }
 
 fn read(path: &Path) -> Result<Value> {

@@ -1,0 +1,119 @@
+//! The outputs of admission, and their wording for operators.
+
+use std::fmt;
+
+use crate::facts::{Ballot, Position};
+use crate::machine::PATIENCE;
+
+/// What a process does next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Decision<A> {
+    /// It does not know yet, and keeps asking.
+    Wait(Wait<A>),
+    /// It discards all replies, also those under way, and asks whether the other founders still have these ids and births.
+    AskAgain(Vec<(u64, u64)>),
+    /// It founds a cluster with the other founders, which have these ids and births.
+    Found(Vec<(u64, u64)>),
+    /// It starts Raft under this id, without taking part yet.
+    Resume(u64),
+    /// It asks the members at these addresses for a new id. Its old data stays in place until it has one.
+    Join(Vec<A>),
+    /// It raises its vote to at least this ballot. Then it may vote, campaign, acknowledge entries and confirm reads.
+    Admit(Ballot),
+    /// It must never use its id again.
+    Fence(Loss),
+    /// Its id was removed from the cluster.
+    Leave,
+    /// It has lost its data, and knows of no other member. It ends, and changes nothing.
+    GiveUp(Loss),
+    /// It goes on as a member.
+    Stay,
+}
+
+/// Why a data directory cannot be used under its member id.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Loss {
+    /// It is damaged, or was fenced for this reason.
+    Damage(String),
+    /// It has an id and no log.
+    LogDeleted,
+    /// Its log ends before the position in the member list.
+    BehindList,
+    /// Its log ends before the position that a peer remembers.
+    Entries {
+        /// Where the log ends.
+        last: Position,
+        /// What it had stored.
+        stored: Position,
+    },
+    /// It has forgotten that it campaigned in this term.
+    Campaign(u64),
+    /// It has forgotten that it added the member with this id.
+    Member(u64),
+}
+
+/// What a process waits for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Wait<A> {
+    /// Replies from these founders.
+    Founders(Vec<A>),
+    /// A quorum of the existing cluster, which has members at these addresses.
+    Cluster(Vec<A>),
+    /// A call from a cluster that it may not know of.
+    Callers,
+    /// Any sign of another member.
+    Contact(Vec<A>),
+    /// Replies from these members, which may remember more of this one than its disk has.
+    Witnesses(Vec<A>),
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const WENT_BACK: &str = "its disk went back in time";
+        match self {
+            Self::Damage(why) => f.write_str(why),
+            Self::LogDeleted => f.write_str("its data directory has a member id, but the log is gone"),
+            Self::BehindList => write!(
+                f,
+                "{WENT_BACK}: its member list records a later membership than its log (if you have put back the data directories \
+                 of all masters on purpose, delete their files NAME.members and restart them)"
+            ),
+            Self::Entries { last, stored } => write!(
+                f,
+                "{WENT_BACK}: its log ends with entry {} of term {}, and it had stored entry {} of term {}",
+                last.entries, last.leader.term, stored.entries, stored.leader.term
+            ),
+            Self::Campaign(term) => write!(f, "{WENT_BACK}: it has no record of its campaign in term {term}"),
+            Self::Member(id) => write!(f, "{WENT_BACK}: it has no record of member {id}, which joined its cluster"),
+        }
+    }
+}
+
+impl<A: fmt::Display> fmt::Display for Wait<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let list = |addresses: &[A]| addresses.iter().map(A::to_string).collect::<Vec<_>>().join(", ");
+        match self {
+            Self::Founders(silent) => write!(
+                f,
+                "waiting for the member at {}: a cluster is founded only when all its first masters are present and empty. Start them",
+                list(silent)
+            ),
+            Self::Cluster(members) => write!(
+                f,
+                "no majority of masters admits this member, which has no usable data: waiting for those at {}. Start them. If most \
+                 have lost their data, run `trireme cluster recover` on the one that has most. If all have, restore a backup; or to \
+                 start empty, delete all data directories and the files NAME.members",
+                list(members)
+            ),
+            Self::Callers => f.write_str("waiting a moment for a call from an existing cluster"),
+            Self::Contact(members) if members.is_empty() => f.write_str("waiting for a call from the leader"),
+            Self::Contact(members) => write!(f, "waiting for any of the masters at {}. Start them", list(members)),
+            Self::Witnesses(silent) => write!(
+                f,
+                "waiting up to {PATIENCE:?} for {} to confirm that this member's disk is current. Until then it neither votes nor \
+                 stores entries. No action is needed",
+                list(silent)
+            ),
+        }
+    }
+}

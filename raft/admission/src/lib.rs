@@ -1,0 +1,21 @@
+//! Admission: whether a process may found a cluster, join one, vote, acknowledge entries, or serve.
+//!
+//! [`Admission`] is the state machine of one process. It takes what is on the member's disk and what its peers said, and
+//! a table of [`Rule`]s turns that into a [`Decision`]. `raft/node` carries decisions out, and `tests/model_check` explores the same code.
+//! `docs/internals/admission.md` has the fault model and the diagram.
+//!
+//! Peers are known by their addresses, of any type `A`.
+
+mod decision;
+mod facts;
+mod machine;
+mod readiness;
+mod rules;
+#[cfg(test)]
+mod tests;
+
+pub use decision::{Decision, Loss, Wait};
+pub use facts::{Ballot, Disk, Log, Position, Reply, Settings, Testimony, is_same_founding};
+pub use machine::{Admission, PATIENCE, Stage};
+pub use readiness::Readiness;
+pub use rules::Rule;

@@ -1,0 +1,200 @@
+//! The state of one process's admission, and the events that change it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::decision::{Decision, Loss};
+use crate::facts::{Disk, Log, Position, Reply, Settings, Testimony};
+use crate::rules::Rule;
+
+/// A witness that stays silent for this long counts as lost: a cluster must survive that, and a lost machine looks like a silent
+/// one. It covers the longest supported round trip with several lost packets.
+pub const PATIENCE: Duration = Duration::from_secs(10);
+
+/// How far a process has come.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Stage {
+    /// It has opened its data directory, and has no id that it may use.
+    Opened(Disk),
+    /// It had an id, and needs a new one.
+    Fenced(Loss),
+    /// It has an id, and asks whether its disk is current.
+    Checking,
+    /// It takes part in Raft.
+    Admitted,
+    /// It has ended, or was removed.
+    Out,
+}
+
+/// The admission of one process.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Admission<A> {
+    pub(crate) settings: Settings<A>,
+    pub(crate) stage: Stage,
+    pub(crate) id: u64,
+    pub(crate) birth: u64,
+    pub(crate) replies: BTreeMap<A, Reply<A>>,
+    /// Members that have called, and that this one does not know.
+    pub(crate) callers: BTreeSet<A>,
+    /// Whether a leader or a candidate has called.
+    pub(crate) is_needed: bool,
+    /// What a leader said that this member had stored.
+    pub(crate) stored: Position,
+    /// The other founders' births in the previous round of questions.
+    pub(crate) births: Vec<(u64, u64)>,
+    /// Whether the timer of this stage has run out.
+    pub(crate) is_overdue: bool,
+}
+
+impl<A: Clone + Default + Ord> Admission<A> {
+    /// The admission of a process that has opened its data directory.
+    pub fn new(settings: Settings<A>, disk: Disk) -> Self {
+        Self {
+            id: if disk.id == 0 { settings.founder.unwrap_or(0) } else { disk.id },
+            birth: disk.birth,
+            settings,
+            stage: Stage::Opened(disk),
+            replies: BTreeMap::new(),
+            callers: BTreeSet::new(),
+            is_needed: false,
+            stored: Position::default(),
+            births: Vec::new(),
+            is_overdue: false,
+        }
+    }
+
+    /// How far the process has come.
+    pub fn stage(&self) -> &Stage {
+        &self.stage
+    }
+
+    /// The id under which it asks; 0 if it has none.
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// What it replies to its peers while Raft does not run. `None` is "I do not know yet".
+    pub fn reply(&self) -> Option<Reply<A>> {
+        match &self.stage {
+            Stage::Opened(_) => match self.decide(&Log::default()).1 {
+                Decision::Fence(_) | Decision::Resume(_) => None,
+                _ => Some(Reply::Empty(self.birth)),
+            },
+            Stage::Fenced(_) => Some(Reply::Lost),
+            Stage::Checking | Stage::Admitted | Stage::Out => None,
+        }
+    }
+
+    /// The addresses to ask.
+    pub fn questions(&self, log: &Log<A>) -> BTreeSet<A> {
+        if log.last_id.is_some() {
+            return self.callers.clone();
+        }
+        self.witnesses(log).chain(self.configured()).cloned().collect()
+    }
+
+    /// Takes in a peer's reply. What a peer has said still counts after its process has ended.
+    pub fn hear(&mut self, address: A, reply: Reply<A>) {
+        if reply != Reply::Absent || !self.replies.contains_key(&address) {
+            self.replies.insert(address, reply);
+        }
+    }
+
+    /// Takes in a call from a member that is neither a founder nor in this member's log.
+    pub fn hear_caller(&mut self, address: A) {
+        self.callers.insert(address);
+    }
+
+    /// Takes in a call from a leader or a candidate, and what it says that this member had stored.
+    pub fn hear_request(&mut self, stored: Position) {
+        self.is_needed |= self.stage == Stage::Checking;
+        self.stored = self.stored.max(stored);
+    }
+
+    /// Whether the timer of this stage runs: the founding delay without an id, and [`PATIENCE`] with one. Time in isolation does
+    /// not count, for then the silence is this member's own.
+    pub fn is_timer_running(&self, log: &Log<A>) -> bool {
+        match self.stage {
+            Stage::Opened(_) | Stage::Fenced(_) => !self.is_overdue,
+            Stage::Checking => !self.is_overdue && self.has_contact(log),
+            Stage::Admitted | Stage::Out => false,
+        }
+    }
+
+    /// The timer has run out.
+    pub fn time_out(&mut self) {
+        self.is_overdue = true;
+    }
+
+    /// The decision of the first rule that applies, and the rule's name. `log` must have been read after the replies arrived.
+    pub fn decide(&self, log: &Log<A>) -> (&'static str, Decision<A>) {
+        self.decide_by(&Rule::ALL, log)
+    }
+
+    /// As [`Admission::decide`], by some of the rules.
+    pub fn decide_by(&self, rules: &[Rule<A>], log: &Log<A>) -> (&'static str, Decision<A>) {
+        let decided = rules.iter().find_map(|rule| Some((rule.name, (rule.apply)(self, log)?)));
+        decided.unwrap_or(("stay", Decision::Stay))
+    }
+
+    /// Moves on by a decision. After [`Decision::Join`], that means that no id was granted.
+    pub fn advance(&mut self, decision: &Decision<A>) {
+        match decision {
+            Decision::Wait(_) => {}
+            Decision::Join(_) => self.replies.clear(),
+            Decision::AskAgain(births) => {
+                self.replies.clear();
+                self.births.clone_from(births);
+            }
+            Decision::Stay => self.callers.retain(|caller| !self.replies.contains_key(caller)),
+            Decision::Resume(_) => self.enter(Stage::Checking),
+            Decision::Found(_) | Decision::Admit(_) => self.enter(Stage::Admitted),
+            Decision::Fence(loss) => self.enter(Stage::Fenced(loss.clone())),
+            Decision::Leave | Decision::GiveUp(_) => self.enter(Stage::Out),
+        }
+        if self.stage == Stage::Admitted {
+            self.replies.clear();
+        }
+    }
+
+    /// The cluster has granted this new id. It has no past, so there is nothing to check.
+    pub fn join(&mut self, id: u64) {
+        self.id = id;
+        self.stored = Position::default();
+        self.enter(Stage::Admitted);
+    }
+
+    fn enter(&mut self, stage: Stage) {
+        self.stage = stage;
+        self.replies.clear();
+        self.births.clear();
+        self.is_needed = false;
+        self.is_overdue = false;
+    }
+
+    /// The addresses from the settings and the member list.
+    pub(crate) fn configured(&self) -> impl Iterator<Item = &A> {
+        let Settings { founders, peers, listed, .. } = &self.settings;
+        founders.iter().map(|(_, address)| address).chain(peers).chain(listed)
+    }
+
+    /// The replies of members.
+    pub(crate) fn testimonies(&self) -> impl Iterator<Item = (&A, &Testimony<A>)> {
+        self.replies.iter().filter_map(|(address, reply)| match reply {
+            Reply::Member(testimony) => Some((address, testimony)),
+            _ => None,
+        })
+    }
+
+    /// The members that may remember more of this one than its disk has: the masters in its log or in a later one, and callers.
+    pub(crate) fn witnesses<'a>(&'a self, log: &'a Log<A>) -> impl Iterator<Item = &'a A> {
+        let later = self.testimonies().filter(|(_, peer)| peer.last > log.last).flat_map(|(_, peer)| &peer.masters);
+        let unknown = later.filter(|(id, _)| log.masters.iter().all(|(known, _)| known != id));
+        log.masters.iter().chain(unknown).map(|(_, address)| address).chain(&self.callers)
+    }
+
+    pub(crate) fn has_contact(&self, log: &Log<A>) -> bool {
+        let is_present = |reply: &Reply<A>| *reply != Reply::Absent;
+        log.is_only_voter || self.is_needed || self.replies.values().any(is_present)
+    }
+}

@@ -1,0 +1,210 @@
+//! The rules of admission, in their order. The first one that applies decides.
+//!
+//! `tests/model_check` removes each rule in turn, and expects a counterexample or names the test that then fails.
+
+use crate::decision::{Decision, Loss, Wait};
+use crate::facts::{Disk, Log, Reply};
+use crate::machine::{Admission, Stage};
+
+/// One rule.
+#[derive(Clone)]
+pub struct Rule<A> {
+    /// Its name in the debug log and in the manual.
+    pub name: &'static str,
+    pub(crate) apply: fn(&Admission<A>, &Log<A>) -> Ruling<A>,
+}
+
+/// `None` if the rule does not apply.
+type Ruling<A> = Option<Decision<A>>;
+
+impl<A: Clone + Default + Ord> Rule<A> {
+    /// All rules, in their order.
+    pub const ALL: [Self; 20] = [
+        // What the disk alone decides.
+        Self { name: "damaged", apply: Admission::damaged },
+        Self { name: "log-deleted", apply: Admission::log_deleted },
+        Self { name: "behind-list", apply: Admission::behind_list },
+        Self { name: "has-log", apply: Admission::has_log },
+        // Without an id.
+        Self { name: "late-founder", apply: Admission::late_founder },
+        Self { name: "join", apply: Admission::join_cluster },
+        Self { name: "listen-first", apply: Admission::listen_first },
+        Self { name: "no-peers", apply: Admission::no_peers },
+        Self { name: "cluster-exists", apply: Admission::cluster_exists },
+        Self { name: "all-founders", apply: Admission::all_founders },
+        Self { name: "ask-twice", apply: Admission::ask_twice },
+        Self { name: "found", apply: Admission::found },
+        // With an id.
+        Self { name: "removed", apply: Admission::removed },
+        Self { name: "lost-entries", apply: Admission::lost_entries },
+        Self { name: "lost-campaign", apply: Admission::lost_campaign },
+        Self { name: "lost-member", apply: Admission::lost_member },
+        Self { name: "leader-confirms", apply: Admission::leader_confirms },
+        Self { name: "alone", apply: Admission::alone },
+        Self { name: "witnesses", apply: Admission::await_witnesses },
+        Self { name: "admit", apply: Admission::admit },
+    ];
+}
+
+impl<A: Clone + Default + Ord> Admission<A> {
+    fn damaged(&self, _: &Log<A>) -> Ruling<A> {
+        self.disk()?.damage.clone().map(|why| Decision::Fence(Loss::Damage(why)))
+    }
+
+    /// A restored backup has a state and no vote.
+    fn log_deleted(&self, _: &Log<A>) -> Ruling<A> {
+        let disk = self.disk()?;
+        (disk.id != 0 && !disk.has_vote && disk.last.entries == 0).then_some(Decision::Fence(Loss::LogDeleted))
+    }
+
+    /// The member list is the one witness that outlasts a restart of all masters. A lone master may go back to any copy.
+    fn behind_list(&self, _: &Log<A>) -> Ruling<A> {
+        let disk = self.disk()?;
+        (disk.last.lacks(disk.listed) && !self.settings.listed.is_empty()).then_some(Decision::Fence(Loss::BehindList))
+    }
+
+    /// A founder without entries does not know whether its founding came about.
+    fn has_log(&self, _: &Log<A>) -> Ruling<A> {
+        let disk = self.disk()?;
+        let has_joined = self.settings.founder != Some(disk.id);
+        (disk.id != 0 && (disk.last.entries > 0 || has_joined)).then_some(Decision::Resume(disk.id))
+    }
+
+    /// The membership need not be committed: its commit may wait for this very member.
+    fn late_founder(&self, _: &Log<A>) -> Ruling<A> {
+        let id = self.founder()?;
+        self.testimonies().any(|(_, peer)| peer.your_birth == self.birth).then_some(Decision::Resume(id))
+    }
+
+    fn join_cluster(&self, _: &Log<A>) -> Ruling<A> {
+        let formed = self.testimonies().filter(|(_, peer)| peer.is_formed);
+        let members: Vec<A> = formed.map(|(address, _)| address.clone()).collect();
+        (self.needs_id() && !members.is_empty()).then_some(Decision::Join(members))
+    }
+
+    /// Members keep calling a lost voter. That is the only sign of a cluster for a master that knows no other.
+    fn listen_first(&self, _: &Log<A>) -> Ruling<A> {
+        (self.needs_id() && !self.is_overdue && self.settings.founders.is_empty())
+            .then_some(Decision::Wait(Wait::Callers))
+    }
+
+    fn no_peers(&self, log: &Log<A>) -> Ruling<A> {
+        let Stage::Fenced(loss) = &self.stage else { return None };
+        self.questions(log).is_empty().then(|| Decision::GiveUp(loss.clone()))
+    }
+
+    /// Empty founders prove nothing about members that joined later.
+    fn cluster_exists(&self, log: &Log<A>) -> Ruling<A> {
+        let is_founder = |address: &A| self.settings.founders.iter().any(|(_, founder)| founder == address);
+        let has_grown = !self.settings.listed.iter().all(is_founder) || !self.callers.is_empty();
+        let has_begun = self.replies.values().any(|reply| matches!(reply, Reply::Lost | Reply::Member(_)));
+        let exists = self.founder().is_none() || has_grown || has_begun;
+        (self.needs_id() && exists).then(|| Decision::Wait(Wait::Cluster(self.questions(log).into_iter().collect())))
+    }
+
+    fn all_founders(&self, _: &Log<A>) -> Ruling<A> {
+        self.founder()?;
+        let addresses = self.settings.founders.iter().map(|(_, address)| address);
+        let silent: Vec<A> = addresses.filter(|address| self.birth_at(address).is_none()).cloned().collect();
+        (!silent.is_empty()).then_some(Decision::Wait(Wait::Founders(silent)))
+    }
+
+    /// Replies arrive at different times. Two equal rounds show that all founders were empty at one moment.
+    fn ask_twice(&self, _: &Log<A>) -> Ruling<A> {
+        self.founder()?;
+        let births = self.founder_births();
+        (births != self.births).then_some(Decision::AskAgain(births))
+    }
+
+    fn found(&self, _: &Log<A>) -> Ruling<A> {
+        self.founder().map(|_| Decision::Found(self.founder_births()))
+    }
+
+    /// The log does not tell a removed member, for the leader stops sending it. A caller that this member does not know may
+    /// belong to the cluster that this one was restored from, and must not stop it.
+    fn removed(&self, log: &Log<A>) -> Ruling<A> {
+        let known = || log.masters.iter().map(|(_, address)| address).chain(self.configured());
+        let mut peers = self.testimonies().filter(|(address, _)| known().any(|known| known == *address));
+        let is_removed = log.last_id.is_none() && peers.any(|(_, peer)| peer.you_were_removed);
+        (self.has_id() && is_removed).then_some(Decision::Leave)
+    }
+
+    /// Committed entries never leave a log.
+    fn lost_entries(&self, log: &Log<A>) -> Ruling<A> {
+        let mut remembered = self.testimonies().map(|(_, peer)| peer.you_stored).chain([self.stored]);
+        let stored = remembered.find(|stored| log.last.lacks(*stored))?;
+        self.has_id().then_some(Decision::Fence(Loss::Entries { last: log.last, stored }))
+    }
+
+    /// A candidate stores its vote before it asks for others.
+    fn lost_campaign(&self, log: &Log<A>) -> Ruling<A> {
+        let mut votes = self.testimonies().map(|(_, peer)| peer.vote);
+        let vote = votes.find(|vote| vote.candidate == self.id && vote.term > log.vote.term)?;
+        self.is_checking().then_some(Decision::Fence(Loss::Campaign(vote.term)))
+    }
+
+    /// The only voter has committed every change of its cluster, so it knows every id.
+    fn lost_member(&self, log: &Log<A>) -> Ruling<A> {
+        let last_id = log.last_id?;
+        let (_, peer) = self.testimonies().find(|(_, peer)| peer.your_birth == self.birth && peer.id > last_id)?;
+        log.is_only_voter.then_some(Decision::Fence(Loss::Member(peer.id)))
+    }
+
+    /// A leader with a quorum of others either remembers what this member stored, or has never depended on it.
+    fn leader_confirms(&self, log: &Log<A>) -> Ruling<A> {
+        self.testimonies().find(|(_, peer)| peer.leads)?;
+        self.admit(log)
+    }
+
+    /// A member cannot serve alone, so it loses nothing by waiting for witnesses that its log does not name.
+    fn alone(&self, log: &Log<A>) -> Ruling<A> {
+        let is_alone = self.is_checking() && !self.has_contact(log);
+        is_alone.then(|| Decision::Wait(Wait::Contact(self.questions(log).into_iter().collect())))
+    }
+
+    fn await_witnesses(&self, log: &Log<A>) -> Ruling<A> {
+        if !self.is_checking() || self.is_overdue {
+            return None;
+        }
+        let mut silent: Vec<A> = self.witnesses(log).filter(|peer| !self.replies.contains_key(peer)).cloned().collect();
+        silent.sort();
+        silent.dedup();
+        (!silent.is_empty()).then_some(Decision::Wait(Wait::Witnesses(silent)))
+    }
+
+    /// Nobody remembers the votes that this member gave. But each of its candidates has a vote that is at least as high.
+    fn admit(&self, log: &Log<A>) -> Ruling<A> {
+        let votes =
+            self.testimonies().map(|(_, peer)| peer.vote).filter(|vote| vote.term > 0 && vote.candidate != self.id);
+        self.is_checking().then(|| Decision::Admit(votes.fold(log.vote, Ord::max)))
+    }
+
+    fn disk(&self) -> Option<&Disk> {
+        if let Stage::Opened(disk) = &self.stage { Some(disk) } else { None }
+    }
+
+    /// The id with which this process may still found a cluster.
+    fn founder(&self) -> Option<u64> {
+        self.disk().and(self.settings.founder)
+    }
+
+    fn birth_at(&self, address: &A) -> Option<u64> {
+        if let Reply::Empty(birth) = self.replies.get(address)? { Some(*birth) } else { None }
+    }
+
+    fn founder_births(&self) -> Vec<(u64, u64)> {
+        self.settings.founders.iter().map(|(id, address)| (*id, self.birth_at(address).unwrap_or(0))).collect()
+    }
+
+    fn needs_id(&self) -> bool {
+        matches!(self.stage, Stage::Opened(_) | Stage::Fenced(_))
+    }
+
+    fn has_id(&self) -> bool {
+        matches!(self.stage, Stage::Checking | Stage::Admitted)
+    }
+
+    fn is_checking(&self) -> bool {
+        self.stage == Stage::Checking
+    }
+}

@@ -1,0 +1,129 @@
+//! The model check of admission: every order of events within the bounds of each scenario, with the rules that ship.
+//!
+//! `TRIREME_TEST_LONG=1` takes the larger bounds.
+
+mod fair_run;
+mod faults;
+mod log;
+mod model;
+mod process;
+mod raft;
+mod world;
+
+use raft_admission::Rule;
+use stateright::{Checker, HasDiscoveries, Model};
+
+use crate::log::{Set, set_of};
+use crate::model::{Cluster, Event};
+use crate::world::{Budget, World};
+
+struct Scenario {
+    name: &'static str,
+    founders: u8,
+    machines: u8,
+    /// So many machines serve in the first state. Those beyond the founders are learners.
+    serving: u8,
+    /// The ids that are to be replaced.
+    leaving: Set,
+    /// Elections, entries, crashes, lost disks, restored disks and restored backups: for CI, and for the night.
+    bounds: [[u8; 6]; 2],
+}
+
+#[rustfmt::skip]
+const SCENARIOS: [Scenario; 9] = [
+    Scenario { name: "founding",          founders: 3, machines: 3, serving: 0, leaving: 0,      bounds: [[1, 1, 0, 1, 0, 0], [1, 1, 1, 1, 0, 0]] },
+    Scenario { name: "founding, crash",   founders: 3, machines: 3, serving: 0, leaving: 0,      bounds: [[1, 1, 1, 0, 0, 0], [1, 1, 0, 0, 1, 0]] },
+    Scenario { name: "lost disks",        founders: 3, machines: 3, serving: 3, leaving: 0,      bounds: [[1, 1, 0, 2, 0, 0], [1, 1, 1, 2, 0, 0]] },
+    Scenario { name: "restored disk",     founders: 3, machines: 3, serving: 3, leaving: 0,      bounds: [[2, 2, 0, 0, 1, 0], [2, 2, 1, 0, 1, 0]] },
+    Scenario { name: "growth, lost disk", founders: 1, machines: 3, serving: 0, leaving: 0,      bounds: [[1, 4, 1, 1, 0, 0], [2, 5, 1, 1, 0, 0]] },
+    Scenario { name: "growth, restored",  founders: 1, machines: 3, serving: 1, leaving: 0,      bounds: [[1, 4, 0, 0, 1, 0], [1, 5, 1, 0, 1, 0]] },
+    Scenario { name: "replacement",       founders: 3, machines: 4, serving: 3, leaving: 1 << 2, bounds: [[0, 3, 1, 0, 0, 0], [1, 4, 1, 0, 0, 0]] },
+    Scenario { name: "replacement, disk", founders: 3, machines: 4, serving: 4, leaving: 1 << 2, bounds: [[1, 2, 0, 0, 1, 0], [1, 2, 0, 1, 1, 0]] },
+    Scenario { name: "restored backup",   founders: 3, machines: 3, serving: 3, leaving: 0,      bounds: [[1, 2, 1, 0, 0, 1], [2, 3, 1, 0, 0, 1]] },
+];
+
+/// What fails without a rule.
+enum Evidence {
+    Scenario(&'static str),
+    /// A test in `src/tests.rs`. These rules shorten a wait, or help beyond the bounds or the fault model.
+    Test(&'static str),
+}
+
+const EVIDENCE: [(&str, Evidence); 20] = [
+    ("damaged", Evidence::Test("a_damaged_member_needs_a_new_id")),
+    ("log-deleted", Evidence::Scenario("lost disks")),
+    ("behind-list", Evidence::Scenario("growth, restored")),
+    ("has-log", Evidence::Scenario("growth, lost disk")),
+    ("late-founder", Evidence::Scenario("founding")),
+    ("join", Evidence::Scenario("lost disks")),
+    ("listen-first", Evidence::Test("a_lone_founder_listens_for_callers")),
+    ("no-peers", Evidence::Test("a_damaged_lone_member_gives_up")),
+    ("cluster-exists", Evidence::Scenario("growth, lost disk")),
+    ("all-founders", Evidence::Scenario("lost disks")),
+    ("ask-twice", Evidence::Scenario("founding")),
+    ("found", Evidence::Scenario("founding")),
+    ("removed", Evidence::Scenario("replacement")),
+    ("lost-entries", Evidence::Scenario("restored disk")),
+    ("lost-campaign", Evidence::Test("a_member_does_not_campaign_twice_in_a_term")),
+    ("lost-member", Evidence::Test("the_only_voter_yields_to_its_own_later_members")),
+    ("leader-confirms", Evidence::Test("a_leader_with_a_quorum_ends_the_wait")),
+    ("alone", Evidence::Test("a_member_alone_waits_for_unknown_witnesses")),
+    ("witnesses", Evidence::Scenario("restored disk")),
+    ("admit", Evidence::Scenario("founding")),
+];
+
+impl Scenario {
+    fn model(&self, without: &str) -> Cluster {
+        let mut cluster = Cluster {
+            founders: self.founders,
+            machines: set_of(0..self.machines),
+            leaving: self.leaving,
+            start: World::default(),
+            rules: Rule::ALL.to_vec(),
+            live: Default::default(),
+        };
+        let mut world = World { homes: [0, 0, 1, 2, 0, 0, 0, 0], ..World::default() };
+        assert!(self.serving == 0 || (0..20).any(|_| cluster.round(&mut world, set_of(0..self.serving))));
+
+        let is_long = std::env::var_os("TRIREME_TEST_LONG").is_some() && without.is_empty();
+        let [elections, entries, crashes, losses, copies, backups] = self.bounds[usize::from(is_long)];
+        cluster.start = World { budget: Budget { elections, entries, crashes, losses, copies, backups }, ..world };
+        cluster.rules.retain(|rule| rule.name != without);
+        cluster
+    }
+
+    /// A property that fails without this rule, and events that show it.
+    fn counterexample(&self, without: &str) -> Option<(&'static str, Vec<(u8, Event)>)> {
+        let checker = self.model(without).checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
+        eprintln!("{}: {} states", self.name, checker.unique_state_count());
+        checker
+            .discoveries()
+            .into_iter()
+            .map(|(property, path)| (property, path.into_actions()))
+            .min_by_key(|(_, events)| events.len())
+    }
+}
+
+#[test]
+fn the_guarantees_hold_in_every_order_of_events() {
+    let found = SCENARIOS.iter().filter_map(|scenario| Some((scenario.name, scenario.counterexample("")?)));
+    assert_eq!(found.collect::<Vec<_>>(), []);
+}
+
+#[test]
+fn every_rule_is_needed() {
+    assert_eq!(Rule::<u8>::ALL.map(|rule| rule.name), EVIDENCE.map(|(rule, _)| rule));
+    let is_needed = |(rule, evidence): &(&str, Evidence)| match evidence {
+        Evidence::Test(name) => {
+            let mut tests = include_str!("../../src/tests.rs").split("#[test]");
+            tests.any(|test| test.contains(&format!("fn {name}()")) && test.contains(&format!("needs(\"{rule}\"")))
+        }
+        Evidence::Scenario(name) => {
+            let found = SCENARIOS.iter().find(|scenario| scenario.name == *name).unwrap().counterexample(rule);
+            eprintln!("without {rule}: {found:?}");
+            found.is_some()
+        }
+    };
+    let needless: Vec<&str> = EVIDENCE.iter().filter(|row| !is_needed(row)).map(|(rule, _)| *rule).collect();
+    assert!(needless.is_empty(), "{needless:?}");
+}

@@ -1,0 +1,53 @@
+//! Conversion of the configuration, the membership and peers' answers into the facts of `raft/admission`.
+
+use api_proto::peer as pb;
+use raft_admission::{Ballot, Reply, Settings, Testimony};
+use raft_state::store::MemberKind;
+
+use crate::config::NodeConfig;
+use crate::peer::address_book::AddressBook;
+use crate::peer::convert;
+use crate::types::{MemberAddress, Membership, position};
+
+pub(super) fn settings(config: &NodeConfig) -> Settings<String> {
+    let founders = config.initial_members.iter().filter(|member| member.name != config.name);
+    Settings {
+        founder: config.is_first_member(config.id).then_some(config.id),
+        founders: founders.map(|member| (member.id, member.peer_address.clone())).collect(),
+        peers: config.peers.clone(),
+        listed: config.member_list.peers.clone(),
+    }
+}
+
+/// The other members that vote, or that autopilot may promote.
+pub(crate) fn masters(membership: &Membership, own: u64, addresses: &AddressBook) -> Vec<MemberAddress> {
+    let is_voter = |id: u64| membership.voter_ids().any(|voter| voter == id);
+    membership
+        .nodes()
+        .filter(|(id, member)| is_voter(**id) || (member.kind == MemberKind::Master && !member.is_reserved()))
+        .map(|(id, member)| (*id, addresses.address(*id, &member.peer)))
+        .filter(|(id, address)| *id != own && address != addresses.own())
+        .collect()
+}
+
+/// The reply in an answer to the member at the address `own`.
+pub(super) fn reply_from_pb(answer: pb::HelloResponse, own: &str, leads: bool) -> Reply<String> {
+    if !answer.begun {
+        return Reply::Empty(answer.birth);
+    }
+    if answer.has_lost_log {
+        return Reply::Lost;
+    }
+    let masters = answer.masters.into_iter().filter(|master| master.address != own);
+    Reply::Member(Testimony {
+        id: answer.id,
+        is_formed: answer.formed,
+        vote: answer.vote.map_or_else(Ballot::default, convert::ballot_from_pb),
+        last: position(answer.last.as_ref().map(convert::log_id_from_pb)),
+        masters: masters.map(|master| (master.id, master.address)).collect(),
+        leads,
+        your_birth: answer.yours,
+        you_stored: convert::position_from_pb(answer.stored, answer.stored_by),
+        you_were_removed: answer.removed,
+    })
+}

@@ -1,0 +1,74 @@
+//! The gate between admission and the rest of a member: what it may do goes out, and who has called comes in.
+
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
+use raft_admission::{Admission, Position, Reply, Stage};
+use tokio::sync::{Notify, watch};
+use tonic::Status;
+
+use crate::peer::address_book::is_unspecified;
+
+/// The gate of one process. It is closed at first.
+#[derive(Default)]
+pub(crate) struct Gate {
+    is_open: watch::Sender<bool>,
+    reply: Mutex<Option<Reply<String>>>,
+    callers: Mutex<BTreeSet<String>>,
+    request: Mutex<Option<Position>>,
+    pub(super) called: Notify,
+}
+
+impl Gate {
+    /// Whether this member may vote, campaign, acknowledge entries and confirm reads.
+    pub(crate) fn is_open(&self) -> bool {
+        *self.is_open.borrow()
+    }
+
+    pub(crate) async fn opened(&self) {
+        drop(self.is_open.subscribe().wait_for(|is_open| *is_open).await);
+    }
+
+    /// Lets a peer's request pass, or refuses it.
+    pub(crate) fn check(&self) -> Result<(), Status> {
+        if self.is_open() {
+            return Ok(());
+        }
+        self.record_request(Position::default());
+        Err(Status::unavailable("this member takes no part until the others have confirmed its log"))
+    }
+
+    /// The reply to a hello while Raft does not run.
+    pub(crate) fn reply(&self) -> Option<Reply<String>> {
+        self.reply.lock().clone()
+    }
+
+    /// See [`Admission::hear_caller`].
+    pub(crate) fn record_caller(&self, address: &str) {
+        if !address.is_empty() && !is_unspecified(address) {
+            self.callers.lock().insert(address.to_owned());
+            self.called.notify_one();
+        }
+    }
+
+    /// See [`Admission::hear_request`].
+    pub(crate) fn record_request(&self, stored: Position) {
+        let mut request = self.request.lock();
+        *request = (*request).max(Some(stored));
+        self.called.notify_one();
+    }
+
+    pub(super) fn deliver_calls(&self, admission: &mut Admission<String>) {
+        for caller in std::mem::take(&mut *self.callers.lock()) {
+            admission.hear_caller(caller);
+        }
+        if let Some(stored) = self.request.lock().take() {
+            admission.hear_request(stored);
+        }
+    }
+
+    pub(super) fn publish(&self, admission: &Admission<String>) {
+        *self.reply.lock() = admission.reply();
+        self.is_open.send_replace(*admission.stage() == Stage::Admitted);
+    }
+}

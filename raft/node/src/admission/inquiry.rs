@@ -1,0 +1,258 @@
+//! The inquiry: asks the peers that admission wants to hear, runs its timer, and logs its decisions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_proto::peer as pb;
+use futures::future::BoxFuture;
+use futures::stream::{self, FuturesUnordered};
+use futures::{FutureExt, StreamExt};
+use raft_admission::{Admission, Decision, Disk, Log, PATIENCE, Reply, Stage, Wait};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tonic::{Code, Status};
+
+use crate::admission::facts;
+use crate::admission::gate::Gate;
+use crate::config::NodeConfig;
+use crate::election::quorum_loss::Reminder;
+use crate::peer::connections::Peers;
+use crate::peer::discovery::root_cause;
+use crate::peer::hello::{TIMEOUT, hello};
+
+/// The pause between questions to one address, which a start may lose.
+pub(super) const ASK_EVERY: Duration = Duration::from_millis(50);
+
+/// The same for an admitted member. It asks during every election, and must not slow that down.
+const ADMITTED_ASK_EVERY: Duration = Duration::from_millis(300);
+
+/// An address, and its reply or why there is none.
+type Answer = (String, Result<Reply<String>, Status>);
+
+/// The admission of this process, with its open questions.
+pub(crate) struct Inquiry {
+    config: Arc<NodeConfig>,
+    pub(super) admission: Admission<String>,
+    pub(crate) gate: Arc<Gate>,
+    questions: FuturesUnordered<BoxFuture<'static, Answer>>,
+    asked: BTreeMap<String, AskedPeer>,
+    deadline: Option<Instant>,
+    logged: Option<Decision<String>>,
+    reminder: Reminder,
+    begun: Instant,
+}
+
+#[derive(Default)]
+struct AskedPeer {
+    is_pending: bool,
+    /// Whether a question has ended, with a reply or without.
+    was_tried: bool,
+    /// The member that has answered there.
+    member: Option<u64>,
+    failure: Option<String>,
+}
+
+impl Inquiry {
+    pub(super) fn new(config: Arc<NodeConfig>, disk: Disk, gate: Arc<Gate>) -> Self {
+        tracing::debug!(?disk, "admission begins");
+        let admission = Admission::new(facts::settings(&config), disk);
+        gate.publish(&admission);
+        Self {
+            config,
+            admission,
+            gate,
+            questions: FuturesUnordered::new(),
+            asked: BTreeMap::new(),
+            deadline: None,
+            logged: None,
+            reminder: Reminder::new(),
+            begun: Instant::now(),
+        }
+    }
+
+    /// Decides, and logs why.
+    pub(super) fn decide(&mut self, log: &Log<String>) -> Decision<String> {
+        let (rule, decision) = self.admission.decide(log);
+        if self.logged.as_ref() != Some(&decision) {
+            tracing::debug!(rule, ?decision, facts = ?self.admission, ?log, "admission");
+            self.logged = Some(decision.clone());
+        }
+        if let Decision::Wait(wait) = &decision {
+            self.remind(wait);
+        }
+        decision
+    }
+
+    /// Warns of a wait that lasts, with the errors of the peers.
+    fn remind(&mut self, wait: &Wait<String>) {
+        // A working cluster adds a member within seconds, and the advice for one that does not is drastic.
+        let is_early = matches!(wait, Wait::Cluster(_)) && self.begun.elapsed() < PATIENCE;
+        if !is_early && self.reminder.is_due() {
+            let errors: Vec<&String> = self.asked.values().filter_map(|peer| peer.failure.as_ref()).collect();
+            tracing::warn!(?errors, "{wait}");
+        }
+    }
+
+    /// Moves on by a decision that has been carried out.
+    pub(super) fn advance(&mut self, decision: &Decision<String>) {
+        let before = self.admission.stage().clone();
+        self.admission.advance(decision);
+        if *self.admission.stage() != before {
+            self.deadline = None;
+            self.reminder = Reminder::new();
+        }
+        if !matches!(decision, Decision::Wait(_) | Decision::Stay) {
+            self.drop_questions();
+        }
+        self.gate.publish(&self.admission);
+    }
+
+    /// The cluster has granted this new id.
+    pub(super) fn join(&mut self, id: u64) {
+        self.admission.join(id);
+        self.deadline = None;
+        self.drop_questions();
+        self.gate.publish(&self.admission);
+    }
+
+    pub(super) fn drop_questions(&mut self) {
+        self.questions.clear();
+        self.asked.clear();
+    }
+
+    /// Whether every peer has replied or failed once.
+    pub(super) fn has_tried_all(&self, log: &Log<String>) -> bool {
+        self.admission.questions(log).iter().all(|address| self.asked.get(address).is_some_and(|peer| peer.was_tried))
+    }
+
+    /// The member that is expected at an address; 0 if that is not known.
+    pub(super) fn id_at(&self, log: &Log<String>, address: &str) -> u64 {
+        let founders = self.config.initial_members.iter().map(|member| (member.id, &member.peer_address));
+        let mut known = log.masters.iter().map(|(id, address)| (*id, address)).chain(founders);
+        known.find(|(_, known)| *known == address).map_or(0, |(id, _)| id)
+    }
+
+    /// Asks the peers, and returns after the next reply, call or timeout. It can be cancelled.
+    pub(super) async fn listen(&mut self, peers: &Arc<Peers>, log: &Log<String>) {
+        for address in self.admission.questions(log) {
+            self.ask(peers, log, address);
+        }
+        let is_checking = *self.admission.stage() == Stage::Checking;
+        if self.deadline.is_none() && self.admission.is_timer_running(log) {
+            let limit = if is_checking { PATIENCE } else { self.config.timing.founding_delay };
+            self.deadline = Some(Instant::now() + limit);
+            self.reminder = Reminder::new();
+        }
+
+        tokio::select! {
+            biased;
+            Some(answer) = self.questions.next() => self.hear(answer),
+            () = sleep_until(self.deadline.unwrap_or_else(Instant::now)), if self.deadline.is_some() => self.time_out(),
+            () = self.gate.called.notified() => {}
+        }
+        self.gate.deliver_calls(&mut self.admission);
+    }
+
+    fn time_out(&mut self) {
+        // A process that was stopped has not been listening: its timer starts again.
+        if self.deadline.take().is_some_and(|deadline| deadline.elapsed() > TIMEOUT) {
+            return;
+        }
+        if *self.admission.stage() == Stage::Checking {
+            tracing::warn!("masters stay silent: going on without their check for a restored disk");
+        }
+        self.admission.time_out();
+    }
+
+    fn ask(&mut self, peers: &Arc<Peers>, log: &Log<String>, address: String) {
+        let to = self.id_at(log, &address);
+        let asked = self.asked.entry(address.clone()).or_default();
+        if std::mem::replace(&mut asked.is_pending, true) {
+            return;
+        }
+        let pause = match self.admission.stage() {
+            Stage::Admitted if asked.was_tried || log.last_id.is_none() => Some(ADMITTED_ASK_EVERY),
+            _ => asked.was_tried.then_some(ASK_EVERY),
+        };
+        let mut question = Question { peers: peers.clone(), to, address, entries: 0, may_lead: None };
+        if *self.admission.stage() == Stage::Checking {
+            question.entries = log.last.entries;
+            question.may_lead = asked.member;
+        }
+        let answer = async move {
+            if let Some(pause) = pause {
+                sleep(pause).await;
+            }
+            let reply = question.send().await;
+            (question.address, reply)
+        };
+        self.questions.push(answer.boxed());
+    }
+
+    fn hear(&mut self, (address, reply): Answer) {
+        let mut asked = AskedPeer { was_tried: true, ..AskedPeer::default() };
+        match reply {
+            Ok(reply) => {
+                match &reply {
+                    Reply::Member(peer) => asked.member = Some(peer.id),
+                    Reply::Absent => asked.failure = Some(format!("{address}: connection refused")),
+                    Reply::Empty(_) | Reply::Lost => asked.failure = Some(format!("{address}: it has no usable data")),
+                }
+                self.admission.hear(address.clone(), reply);
+            }
+            Err(status) if status.code() == Code::FailedPrecondition => {
+                let failure = format!("{address} refuses this member: {}", status.message());
+                if self.asked.get(&address).and_then(|before| before.failure.as_ref()) != Some(&failure) {
+                    tracing::error!("{failure}");
+                }
+                asked.failure = Some(failure);
+                self.admission.hear(address.clone(), Reply::Absent);
+            }
+            Err(status) => {
+                asked.failure = Some(format!("{address}: {}", root_cause(&status)));
+                // An admitted member waits for nobody. It asks a caller again after its next call.
+                if *self.admission.stage() == Stage::Admitted {
+                    self.admission.hear(address.clone(), Reply::Absent);
+                }
+            }
+        }
+        self.asked.insert(address, asked);
+    }
+}
+
+/// One question to one address.
+struct Question {
+    peers: Arc<Peers>,
+    to: u64,
+    address: String,
+    /// The length of this member's log, while that cannot grow; else 0.
+    entries: u64,
+    /// The member there, if it is to be asked whether it leads.
+    may_lead: Option<u64>,
+}
+
+impl Question {
+    async fn send(&self) -> Result<Reply<String>, Status> {
+        let Self { peers, to, address, .. } = self;
+        let leads = timeout(TIMEOUT, self.leads()).await == Ok(Some(true));
+        match hello(peers, self.entries, *to, address).await {
+            Ok(answer) => {
+                peers.headers.check_founding(answer.id, answer.founder_birth)?;
+                Ok(facts::reply_from_pb(answer, peers.addresses.own(), leads))
+            }
+            Err(status) if matches!(status.code(), Code::DeadlineExceeded | Code::FailedPrecondition) => Err(status),
+            Err(_) if timeout(TIMEOUT, peers.is_refused(*to, address)).await == Ok(true) => Ok(Reply::Absent),
+            Err(status) => Err(status),
+        }
+    }
+
+    /// Requests a read index without this member's vote, so that the leader needs a quorum of others.
+    async fn leads(&self) -> Option<bool> {
+        let peer = self.may_lead?;
+        let timeout_ms = u32::try_from(TIMEOUT.as_millis()).ok()?;
+        let request = pb::ReadIndexRequest { header: self.peers.headers.to(peer), timeout_ms, vote: None };
+        let mut client = self.peers.client_at(peer, &self.address).ok()?;
+        let mut answers = client.read_index(stream::iter([request])).await.ok()?.into_inner();
+        Some(answers.message().await.ok()??.confirmed)
+    }
+}

@@ -1,0 +1,8 @@
+//! The I/O of admission. `raft/admission` decides whether this member may found, join, vote and acknowledge; these modules bring it
+//! the facts, and carry out its decisions.
+
+pub(crate) mod facts;
+pub(crate) mod gate;
+pub(crate) mod inquiry;
+pub(crate) mod running;
+pub(crate) mod starting;

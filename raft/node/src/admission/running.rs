@@ -1,0 +1,80 @@
+//! Admission while Raft runs: opens the gate, and keeps watching for a removal or a disk that went back in time.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use openraft::raft::VoteRequest;
+use raft_admission::{Ballot, Decision, Log};
+
+use crate::admission::facts;
+use crate::admission::inquiry::Inquiry;
+use crate::context::Context;
+use crate::fence::Fence;
+use crate::raft::read_state;
+use crate::repair::rebuild::diverged_folder;
+use crate::types::{Vote, ballot, position};
+
+/// Runs until this member stops, is fenced, or learns that it was removed.
+pub(crate) async fn run(context: Context, mut inquiry: Inquiry, fence: Fence, is_removed: Arc<AtomicBool>) {
+    let mut status = context.status.clone();
+    while let Some(log) = read_log(&context).await {
+        let decision = inquiry.decide(&log);
+        if let Decision::Admit(vote) = decision
+            && vote > log.vote
+            && raise_vote(&context, vote).await.is_none()
+        {
+            return;
+        }
+        inquiry.advance(&decision);
+        match decision {
+            Decision::Fence(loss) => {
+                // It may have acknowledged writes that no other member has.
+                if log.is_only_voter
+                    && let Err(error) = std::fs::create_dir_all(diverged_folder(&context.config.data_dir, context.id()))
+                {
+                    return context.exit.now(&format!("{loss}, and its data cannot be set aside: {error}"));
+                }
+                return fence.fence(&loss.to_string());
+            }
+            Decision::Leave => {
+                tracing::error!(
+                    id = context.id(),
+                    "this member was removed from the cluster; its id cannot be used again"
+                );
+                return is_removed.store(true, Ordering::Release);
+            }
+            _ => {}
+        }
+
+        tokio::select! {
+            biased;
+            () = inquiry.listen(&context.peers, &log) => {}
+            changed = status.wait_for(|now| now.ready != log.last_id.is_some()) => if changed.is_err() { return },
+        }
+    }
+}
+
+/// `None` when Raft has stopped.
+async fn read_log(context: &Context) -> Option<Log<String>> {
+    let (vote, last, membership) = read_state(&context.raft, |state| {
+        (state.vote_ref().leader_id, state.log_ids.last().copied(), state.membership_state.effective().clone())
+    })
+    .await?;
+    let issued = context.reader.snapshot().cluster_metadata().last_id();
+    let last_id = membership.nodes().map(|(id, _)| *id).fold(issued, u64::max);
+    Some(Log {
+        vote: ballot(vote),
+        last: position(last),
+        masters: facts::masters(membership.membership(), context.id(), &context.peers.addresses),
+        is_only_voter: membership.voter_ids().eq([context.id()]),
+        last_id: context.status.borrow().ready.then_some(last_id),
+    })
+}
+
+/// Stores a higher vote, as Raft does for any higher term that it sees. No candidate learns of it, so it elects nobody.
+async fn raise_vote(context: &Context, to: Ballot) -> Option<()> {
+    let (own, last) = read_state(&context.raft, |state| (*state.vote_ref(), state.log_ids.last().copied())).await?;
+    let mut request = VoteRequest::new(Vote::new(to.term, to.candidate), last);
+    request.leadership_transfer_from = Some(own);
+    context.raft.vote(request).await.ok().map(drop)
+}

@@ -1,0 +1,232 @@
+//! Admission before Raft runs: ends with a data directory that has an id, by founding, joining or resuming.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_proto::peer as pb;
+use raft_admission::{Decision, Disk, Log, Loss, Stage};
+use raft_log::Identity;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{Code, Status};
+
+use crate::admission::facts;
+use crate::admission::gate::Gate;
+use crate::admission::inquiry::{ASK_EVERY, Inquiry};
+use crate::config::NodeConfig;
+use crate::data_folder::{self, OpenedData, SharedParts};
+use crate::peer::connections::Peers;
+use crate::peer::convert;
+use crate::peer::headers::PROTOCOL_VERSION;
+use crate::repair::rebuild::{FencedFolder, OpenError};
+use crate::types::{Address, MemberAddress, StoredMembership, ballot};
+
+/// How long a start waits for its witnesses. A loss that they report by then is repaired without a restart of the process.
+const FIRST_REPLIES: Duration = Duration::from_millis(250);
+
+/// How long joining may take: several reads and commits, each up to two seconds with distant members and slow disks.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The longest pause between requests for an id. A clone is refused for as long as its original runs, and each refusal is logged.
+const JOIN_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// A member that has an id.
+pub(crate) struct Identified {
+    pub(crate) data: OpenedData,
+    pub(crate) inquiry: Inquiry,
+    /// The first members, when it is to found a cluster.
+    pub(crate) founders: Option<BTreeMap<u64, Address>>,
+}
+
+/// The data directory of a starting member.
+pub(crate) enum Directory {
+    Opened(Box<OpenedData>),
+    Fenced(FencedFolder, String),
+}
+
+impl Directory {
+    pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<Self, OpenError> {
+        match data_folder::open(config, shared).await {
+            Ok(data) => Ok(Self::Opened(Box::new(data))),
+            Err(OpenError::Fenced(why)) => Ok(Self::Fenced(FencedFolder::lock(config, shared).await?, why)),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) fn identity(&self) -> &Identity {
+        match self {
+            Self::Opened(data) => &data.identity,
+            Self::Fenced(folder, _) => &folder.identity,
+        }
+    }
+
+    fn disk(&self, config: &NodeConfig) -> Disk {
+        let Identity { member: id, birth, .. } = *self.identity();
+        let listed = config.member_list.stored;
+        match self {
+            Self::Opened(data) => {
+                Disk { id, birth, has_vote: data.log.disk().vote().is_some(), last: data.last(), listed, damage: None }
+            }
+            Self::Fenced(_, why) => Disk { id, birth, damage: Some(why.clone()), ..Disk::default() },
+        }
+    }
+
+    fn membership(&self) -> StoredMembership {
+        match self {
+            Self::Opened(data) => data.state.machine.membership(),
+            Self::Fenced(..) => StoredMembership::default(),
+        }
+    }
+
+    /// The log, with the membership that is applied: the latest one is known only once Raft runs.
+    fn log(&self, peers: &Peers) -> Log<String> {
+        let Self::Opened(data) = self else { return Log::default() };
+        Log {
+            vote: data.log.disk().vote().map(|vote| ballot(vote.leader_id)).unwrap_or_default(),
+            last: data.last(),
+            masters: facts::masters(self.membership().membership(), peers.headers.id, &peers.addresses),
+            ..Log::default()
+        }
+    }
+}
+
+/// Carries out the decisions of admission until this member has an id. `connect` makes the connections of a member id.
+pub(crate) async fn identify(
+    config: &Arc<NodeConfig>,
+    shared: &SharedParts,
+    mut directory: Directory,
+    gate: Arc<Gate>,
+    connect: impl Fn(u64, StoredMembership) -> Arc<Peers>,
+) -> Result<Identified, OpenError> {
+    let mut inquiry = Inquiry::new(config.clone(), directory.disk(config), gate);
+    let peers = connect(inquiry.admission.id(), directory.membership());
+    let log = directory.log(&peers);
+    let begun = Instant::now();
+    let mut births = None;
+    // It has just joined through the API.
+    if directory.identity().member == 0 && config.has_joined() {
+        inquiry.join(config.id);
+    }
+
+    loop {
+        let decision = match inquiry.admission.stage() {
+            Stage::Admitted => break,
+            Stage::Checking => match timeout(FIRST_REPLIES, first_replies(&mut inquiry, &peers, &log)).await {
+                Ok(Some(loss)) => Decision::Fence(loss),
+                Ok(None) | Err(_) => break,
+            },
+            _ => match inquiry.decide(&log) {
+                // The first member to answer may be cut off from its leader.
+                Decision::Join(_) if !inquiry.has_tried_all(&log) => {
+                    inquiry.listen(&peers, &log).await;
+                    continue;
+                }
+                decision => decision,
+            },
+        };
+        match &decision {
+            Decision::Wait(_) => inquiry.listen(&peers, &log).await,
+            Decision::Found(others) => births = Some(others.clone()),
+            Decision::Fence(loss) => {
+                let has_peers = !inquiry.admission.questions(&log).is_empty();
+                directory = fence(config, shared, directory, loss, has_peers).await?;
+            }
+            Decision::Join(members) => {
+                let members = members.iter().map(|address| (inquiry.id_at(&log, address), address.clone())).collect();
+                if let Some(id) = request_id(config, &peers, members).await? {
+                    tracing::info!(member = id, "this data directory has no usable state: joined with a new id");
+                    inquiry.join(id);
+                } else {
+                    sleep((begun.elapsed() / 20).clamp(ASK_EVERY, JOIN_PAUSE_MAX)).await;
+                }
+            }
+            Decision::GiveUp(loss) => {
+                let advice = "there is no other member to rebuild it from. If its cluster has others, join them with an empty directory; else restore a backup into an empty directory";
+                return Err(OpenError::Fenced(format!("{loss}; {advice}")));
+            }
+            _ => {}
+        }
+        inquiry.advance(&decision);
+    }
+    inquiry.drop_questions();
+
+    let id = inquiry.admission.id();
+    let mut data = match directory {
+        Directory::Opened(data) => *data,
+        Directory::Fenced(folder, why) => {
+            folder.rebuild(id, &why).await?;
+            data_folder::open(config, shared).await?
+        }
+    };
+    data.store_id(&config.data_dir, id).await?;
+    let founders = births.map(|others| founders(config, &others, data.identity.birth));
+    Ok(Identified { data, inquiry, founders })
+}
+
+/// Asks every peer once, and returns the loss that one of them proves.
+async fn first_replies(inquiry: &mut Inquiry, peers: &Arc<Peers>, log: &Log<String>) -> Option<Loss> {
+    while !inquiry.has_tried_all(log) {
+        inquiry.listen(peers, log).await;
+        if let Decision::Fence(loss) = inquiry.decide(log) {
+            return Some(loss);
+        }
+    }
+    None
+}
+
+async fn fence(
+    config: &NodeConfig,
+    shared: &SharedParts,
+    directory: Directory,
+    loss: &Loss,
+    has_peers: bool,
+) -> io::Result<Directory> {
+    let why = loss.to_string();
+    tracing::error!("this member is fenced: {why}; it serves nothing until it has rejoined");
+    let folder = match directory {
+        Directory::Fenced(folder, _) => folder,
+        Directory::Opened(data) => {
+            data.close().await?;
+            FencedFolder::lock(config, shared).await?
+        }
+    };
+    // The next start finds these by itself, unless the operator has put the files right.
+    if has_peers && !matches!(loss, Loss::LogDeleted | Loss::BehindList) {
+        folder.mark(&why).await?;
+    }
+    Ok(Directory::Fenced(folder, why))
+}
+
+fn founders(config: &NodeConfig, others: &[(u64, u64)], own_birth: u64) -> BTreeMap<u64, Address> {
+    let birth = |id: u64| others.iter().find(|(other, _)| *other == id).map_or(own_birth, |(_, birth)| *birth);
+    let members = config.initial_members.iter();
+    members.map(|member| (member.id, Address { birth: birth(member.id), ..Address::from(member) })).collect()
+}
+
+/// Asks these members in turn for an id. Fails when the cluster refuses this member's certificate.
+async fn request_id(config: &NodeConfig, peers: &Peers, members: Vec<MemberAddress>) -> io::Result<Option<u64>> {
+    for (member, address) in members {
+        match enlist(config, peers, member, &address).await {
+            Ok(id) => return Ok(Some(id)),
+            Err(why) if why.code() == Code::PermissionDenied => {
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, why.message()));
+            }
+            Err(why) => tracing::info!("{address} has not admitted this member yet: {}", why.message()),
+        }
+    }
+    Ok(None)
+}
+
+async fn enlist(config: &NodeConfig, peers: &Peers, to: u64, address: &str) -> Result<u64, Status> {
+    let mut client = peers.client_at(to, address).map_err(|e| Status::unavailable(e.to_string()))?;
+    let request = pb::EnlistRequest {
+        protocol: PROTOCOL_VERSION,
+        cluster: peers.headers.cluster.clone(),
+        member: Some(convert::member_to_pb(0, &Address::from(&config.this_member()))),
+        timeout_ms: u32::try_from(JOIN_TIMEOUT.as_millis()).unwrap_or(u32::MAX),
+    };
+    let answer = timeout(JOIN_TIMEOUT * 2, client.enlist(request)).await;
+    let answer = answer.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner();
+    if answer.refusal.is_empty() && answer.id != 0 { Ok(answer.id) } else { Err(Status::unavailable(answer.refusal)) }
+}
