@@ -27,13 +27,12 @@ impl Checker for LeaseTime {
 
     fn end(&mut self, _log: &CommittedLog, history: &ClientHistory, violations: &mut Vec<String>) {
         for renewal in &history.lease_renewals {
-            let Some(expired_us) = self.expired.get(&renewal.id).filter(|expired_us| **expired_us >= renewal.sent_us)
-            else {
+            let Some(expired_us) = self.expired.get(&renewal.id) else {
                 continue;
             };
-            let lived_us = expired_us - renewal.sent_us;
+            let lived_us = expired_us.saturating_sub(renewal.from_us);
             if lived_us < renewal.ttl_us / 100 * LIVES_PERCENT {
-                let (id, at_us, ttl_us) = (renewal.id, renewal.sent_us, renewal.ttl_us);
+                let (id, at_us, ttl_us) = (renewal.id, renewal.from_us, renewal.ttl_us);
                 violations.push(format!(
                     "lease {id} was renewed for {ttl_us} us at {at_us} us, and expired {lived_us} us later"
                 ));

@@ -77,9 +77,9 @@ pub struct Watch {
 pub struct LeaseRenewal {
     /// The lease's id.
     pub id: i64,
-    /// When the holder asked, microseconds: the lease's time counts from then at the earliest.
-    pub sent_us: u64,
-    /// The lease's time to live.
+    /// From when the holder may count, microseconds: its request, or the answer.
+    pub from_us: u64,
+    /// The time that it was promised from then on.
     pub ttl_us: u64,
 }
 

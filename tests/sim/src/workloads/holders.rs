@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use raft_state::store::LeaseTime;
 use raft_state::{Command, Outcome};
 
 use super::objects::propose;
@@ -24,6 +25,15 @@ pub fn start(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
     }
 }
 
+/// What the answer to a renewal promises, counted from its arrival as etcd's clients do.
+fn promise_of_answer(id: i64, time: &LeaseTime, sent_us: u64, answered_us: u64) -> LeaseRenewal {
+    // The clocks of the leader and of the member that answers drift apart by up to a fifth during the call.
+    let from_us = answered_us - (answered_us - sent_us) / 5;
+    // etcd's API cannot promise less than a second: 0 means that the lease is gone.
+    let ttl_us = u64::try_from(time.left.as_micros()).unwrap_or(u64::MAX).max(1_000_000);
+    LeaseRenewal { id, from_us, ttl_us }
+}
+
 async fn run(cluster: Arc<Cluster>, mut rng: Rng, first: i64) {
     let mut id = first;
     while !cluster.with_history(|history| history.closing) {
@@ -38,7 +48,7 @@ async fn run(cluster: Arc<Cluster>, mut rng: Rng, first: i64) {
             continue;
         }
         let ttl_us = ttl_s.unsigned_abs() * 1_000_000;
-        let renewal = |sent_us| LeaseRenewal { id, sent_us, ttl_us };
+        let renewal = |from_us| LeaseRenewal { id, from_us, ttl_us };
         cluster.with_history(|history| history.lease_renewals.push(renewal(granted_us)));
         for _ in 0..rng.between(0, 8) {
             let pause_us = rng.between(ttl_us / 5, ttl_us * 4 / 5);
@@ -47,7 +57,10 @@ async fn run(cluster: Arc<Cluster>, mut rng: Rng, first: i64) {
             let sent_us = cluster.clock.now_us();
             let renewed = store.lease_keep_alive(vec![id], cluster.clock.instant(sent_us + LIMIT_US)).await;
             match renewed.as_deref() {
-                Ok([Some(_)]) => cluster.with_history(|history| history.lease_renewals.push(renewal(sent_us))),
+                Ok([Some(time)]) => {
+                    let answer = promise_of_answer(id, time, sent_us, cluster.clock.now_us());
+                    cluster.with_history(|history| history.lease_renewals.extend([renewal(sent_us), answer]));
+                }
                 Ok(_) => break,
                 // It may have been renewed.
                 Err(_) => {}
