@@ -48,6 +48,11 @@ fn real_worlds_survive_partitions_while_a_follower_is_spare() {
 }
 
 #[test]
+fn real_worlds_survive_lost_restored_and_full_disks() {
+    survive("disk-loss");
+}
+
+#[test]
 fn real_worlds_make_progress_under_lasting_conditions() {
     let overrides = &PlanOverrides { script: Some("lasting".to_owned()), ..PlanOverrides::default() };
     for seed in 1..=LASTING {

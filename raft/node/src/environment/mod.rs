@@ -17,12 +17,14 @@ pub(crate) mod faults;
 pub(crate) mod log_writer;
 pub(crate) mod simulation;
 pub(crate) mod state_storage;
+mod voters;
 
 pub use faults::Faults;
 pub use futures::future::BoxFuture;
 pub use log_writer::{Done, LogWriter, Records};
-pub use simulation::simulate;
+pub use simulation::{simulate, slow_blocking_work};
 pub use state_storage::StateStorage;
+pub use voters::{Voters, applied_voters, logged_voters};
 
 /// A request of the peer protocol.
 pub type PeerRequest = http::Request<Body>;
@@ -35,7 +37,8 @@ pub type PeerHandler = Arc<dyn Fn(PeerRequest) -> BoxFuture<'static, PeerRespons
 
 /// A simulated disk and network for one member.
 pub trait Environment: Send + Sync {
-    /// Opens log and state. The data folder on the real disk holds only small files beside them.
+    /// Opens log and state. The data folder on the real disk holds only small files beside them, and the empty
+    /// directories `log` and `state`. Removing or renaming one of those discards what it stands for.
     ///
     /// # Errors
     /// When they cannot be decoded.

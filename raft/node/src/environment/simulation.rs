@@ -12,11 +12,18 @@ use rand_core::{Rng, TryRng};
 thread_local! {
     /// The state of the seeded generator; `None` on threads that are not simulated.
     static SEED: Cell<Option<u64>> = const { Cell::new(None) };
+    /// How long each piece of blocking work takes in a simulation.
+    static BLOCKING_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 /// Simulates the members that run on this thread, with random numbers from this seed; `None` ends it.
 pub fn simulate(seed: Option<u64>) {
     SEED.set(seed);
+}
+
+/// Makes each piece of blocking work that simulated members begin on this thread take this long.
+pub fn slow_blocking_work(time: Duration) {
+    BLOCKING_TIME.set(time);
 }
 
 /// Whether members on this thread are simulated.
@@ -70,6 +77,10 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
 ) -> io::Result<T> {
     if is_simulated() {
         simulated_delay().await;
+        let time = BLOCKING_TIME.get();
+        if !time.is_zero() {
+            tokio::time::sleep(time).await;
+        }
         return work();
     }
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?

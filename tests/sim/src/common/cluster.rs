@@ -36,6 +36,11 @@ impl Cluster {
         self.stores.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
     }
 
+    /// The member of a machine, if it serves.
+    pub fn get(&self, id: u64) -> Option<Arc<dyn Store>> {
+        self.stores.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
+    }
+
     /// Picks a member that serves.
     pub fn pick(&self, rng: &mut Rng) -> Option<Arc<dyn Store>> {
         let stores = self.stores.lock().unwrap_or_else(PoisonError::into_inner);

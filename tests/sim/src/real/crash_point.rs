@@ -3,10 +3,10 @@
 //! The process runs on for the rest of the millisecond. Nothing of that counts: nobody receives what it sends, its
 //! writes to the disk are ignored, and its folder is restored.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::directory_copy::DirectoryCopy;
 use super::disk::SharedDisk;
 use super::network::Network;
 
@@ -46,11 +46,8 @@ struct InstallProgress {
     /// An install is under way: a snapshot was received, and the log is not purged yet.
     installs: bool,
     /// The contents of the folder when the process was killed.
-    saved: Option<Vec<FolderEntry>>,
+    saved: Option<DirectoryCopy>,
 }
-
-/// A file with its contents, or a folder.
-type FolderEntry = (PathBuf, Option<Vec<u8>>);
 
 impl CrashPoints {
     /// The crash points of a machine with this disk and this data folder.
@@ -82,9 +79,7 @@ impl CrashPoints {
             return;
         }
         progress.armed = None;
-        let mut saved = Vec::new();
-        read(&self.folder, &mut saved);
-        progress.saved = Some(saved);
+        progress.saved = Some(DirectoryCopy::of(&self.folder));
         drop(progress);
         self.network.mute(self.id);
         self.disk.lock().unwrap_or_else(PoisonError::into_inner).ignores_writes = true;
@@ -103,27 +98,7 @@ impl CrashPoints {
         let mut progress = self.lock();
         progress.installs = false;
         let Some(saved) = progress.saved.take() else { return };
-        fs::remove_dir_all(&self.folder).expect("the folder of a machine");
-        for (path, contents) in saved {
-            match contents {
-                Some(contents) => fs::write(path, contents).expect("a file"),
-                None => fs::create_dir(path).expect("a folder"),
-            }
-        }
+        saved.restore();
         self.disk.lock().unwrap_or_else(PoisonError::into_inner).ignores_writes = false;
-    }
-}
-
-/// Reads a folder with all that is in it, parents first.
-fn read(folder: &Path, into: &mut Vec<FolderEntry>) {
-    into.push((folder.to_owned(), None));
-    for entry in fs::read_dir(folder).expect("a folder") {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() {
-            read(&path, into);
-        } else {
-            let contents = fs::read(&path).expect("a file");
-            into.push((path, Some(contents)));
-        }
     }
 }

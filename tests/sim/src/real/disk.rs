@@ -31,6 +31,12 @@ pub(super) struct Contents {
 }
 
 impl Contents {
+    /// The index of the last record, also if that is purged; 0 for an empty log.
+    pub(super) fn last_index(&self) -> u64 {
+        let purged = self.purged.as_ref().map(|(index, _)| index);
+        self.records.keys().next_back().or(purged).copied().unwrap_or(0)
+    }
+
     fn apply(&mut self, write: &Write) {
         match write {
             Write::Append(records) => self.records.extend(records.iter().cloned()),
@@ -48,7 +54,7 @@ impl Contents {
 /// A disk. It outlives the processes that write to it.
 #[derive(Debug)]
 pub struct Disk {
-    durable: Contents,
+    pub(super) durable: Contents,
     /// The durable contents with all writes that are not synced yet.
     pub(super) written: Contents,
     pending: VecDeque<Write>,
@@ -59,6 +65,8 @@ pub struct Disk {
     pub hangs: bool,
     /// The process that writes was killed and still runs: its writes are ignored.
     pub ignores_writes: bool,
+    /// The member has discarded a log with entries, and the world has not checked yet that it was allowed to.
+    pub(super) was_discarded: bool,
 }
 
 /// A disk that its machine shares with the process on it.
@@ -68,7 +76,23 @@ impl Disk {
     /// An empty disk.
     pub fn new(rng: Rng, sync_us: (u64, u64)) -> Self {
         let (durable, written) = Default::default();
-        Self { durable, written, pending: VecDeque::new(), rng, sync_us, hangs: false, ignores_writes: false }
+        Self {
+            durable,
+            written,
+            pending: VecDeque::new(),
+            rng,
+            sync_us,
+            hangs: false,
+            ignores_writes: false,
+            was_discarded: false,
+        }
+    }
+
+    /// Replaces the contents, while no log is open.
+    pub(super) fn replace(&mut self, contents: Contents) {
+        self.pending.clear();
+        self.written = contents.clone();
+        self.durable = contents;
     }
 
     pub(super) fn write(&mut self, write: Write) {

@@ -1,8 +1,9 @@
 //! The simulated environment of a process: its machine's disk and files, and the network of the world.
 
-use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use std::{fs, io};
 
 use raft_node::environment::{
     AppliedEntry, BoxFuture, Environment, OpenedStorage, PeerHandler, PeerRequest, PeerResponse,
@@ -12,15 +13,20 @@ use tokio::runtime::Handle;
 use tonic::Status;
 
 use super::crash_point::CrashPoints;
-use super::disk::SharedDisk;
+use super::disk::{Contents, SharedDisk};
 use super::log_writer::LogWriter;
 use super::network::Network;
-use super::state_files::StateFiles;
+use super::state_files::{AppliedState, StateFiles};
 use crate::common::log_id::LogId;
 use crate::common::tasks::ProcessId;
 
 /// Leaders of one term are told apart by their id, which is below this.
 const IDS: u64 = 1000;
+
+/// The empty directory in the data directory that stands for the simulated log.
+pub(super) const LOG: &str = "log";
+/// The same for the simulated state.
+pub(super) const STATE: &str = "state";
 
 /// A new state of a member: it applied an entry, or loaded a whole state.
 pub struct StateChange {
@@ -41,6 +47,8 @@ pub type StateChanges = Arc<Mutex<Vec<StateChange>>>;
 pub struct SimulatedEnvironment {
     /// The process.
     pub process: ProcessId,
+    /// Its data directory.
+    pub folder: PathBuf,
     /// Its machine's disk, which holds the log.
     pub disk: SharedDisk,
     /// The files of its state.
@@ -58,7 +66,8 @@ pub fn address(id: u64) -> String {
     format!("m{id}:2380")
 }
 
-fn machine_at(address: &str) -> u64 {
+/// The machine that has this peer address.
+pub fn machine_at(address: &str) -> u64 {
     address.strip_prefix('m').and_then(|rest| rest.split(':').next()?.parse().ok()).unwrap_or(0)
 }
 
@@ -70,6 +79,17 @@ fn results(applied: &ApplyResult) -> ApplyResult {
 
 impl Environment for SimulatedEnvironment {
     fn open(&self, keyring: Arc<dyn Keyring>) -> io::Result<OpenedStorage> {
+        if !self.folder.join(LOG).exists() {
+            let mut disk = self.disk.lock().unwrap_or_else(PoisonError::into_inner);
+            disk.was_discarded |= disk.written.last_index() > 0;
+            disk.replace(Contents::default());
+            fs::create_dir(self.folder.join(LOG))?;
+        }
+        if !self.folder.join(STATE).exists() {
+            self.files.replace(AppliedState::default());
+            fs::create_dir(self.folder.join(STATE))?;
+        }
+
         let recovered = self.disk.lock().unwrap_or_else(PoisonError::into_inner).recover();
         let (state, applied) = self.files.recover().load(keyring)?;
         let log = Box::new(LogWriter::open(self.disk.clone(), self.crash_points.clone()));

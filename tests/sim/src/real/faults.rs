@@ -94,7 +94,7 @@ fn restart(world: &mut World, _: &mut Rng) {
     }
 }
 
-fn cut_between(world: &World, a: &[u64], b: &[u64]) {
+pub(super) fn cut_between(world: &World, a: &[u64], b: &[u64]) {
     for from in a {
         for to in b {
             world.network.cut(*from, *to);
@@ -103,12 +103,12 @@ fn cut_between(world: &World, a: &[u64], b: &[u64]) {
     }
 }
 
-fn halves(world: &mut World, rng: &mut Rng, _: u64) {
+pub(super) fn halves(world: &mut World, rng: &mut Rng, _: u64) {
     let (a, b): (Vec<u64>, Vec<u64>) = world.ids().into_iter().partition(|_| rng.permille(500));
     cut_between(world, &a, &b);
 }
 
-fn one_way(world: &mut World, rng: &mut Rng, _: u64) {
+pub(super) fn one_way(world: &mut World, rng: &mut Rng, _: u64) {
     let ids = world.ids();
     if let (Some(from), Some(to)) = (rng.pick(&ids).copied(), rng.pick(&ids).copied())
         && from != to
@@ -117,7 +117,7 @@ fn one_way(world: &mut World, rng: &mut Rng, _: u64) {
     }
 }
 
-fn leader_alone(world: &mut World, _: &mut Rng, _: u64) {
+pub(super) fn leader_alone(world: &mut World, _: &mut Rng, _: u64) {
     let Some(leader) = world.leader() else { return };
     let others: Vec<u64> = world.ids().into_iter().filter(|id| *id != leader).collect();
     cut_between(world, &[leader], &others);
@@ -133,7 +133,7 @@ fn late_answers(world: &mut World, rng: &mut Rng, _: u64) {
     }
 }
 
-fn bridge(world: &mut World, rng: &mut Rng, _: u64) {
+pub(super) fn bridge(world: &mut World, rng: &mut Rng, _: u64) {
     let Some(middle) = random_machine(world, rng) else { return };
     let rest = world.ids().into_iter().filter(|id| *id != middle);
     let (a, b): (Vec<u64>, Vec<u64>) = rest.partition(|id| id % 2 == 0);
@@ -192,10 +192,10 @@ fn reset_disks(world: &mut World, _: &mut Rng) {
 }
 
 /// How long an administrative command may take.
-const COMMAND_LIMIT: Duration = Duration::from_secs(5);
+pub(super) const COMMAND_LIMIT: Duration = Duration::from_secs(5);
 
 /// Two members join, or a member is demoted, promoted or removed.
-fn membership(world: &mut World, rng: &mut Rng, _: u64) {
+pub(super) fn membership(world: &mut World, rng: &mut Rng, _: u64) {
     let Some(status) = world.leader().and_then(|id| world.status(id)) else { return };
     let voters: Vec<u64> = status.members.iter().filter(|m| m.voter).map(|m| m.id).collect();
     let learners: Vec<u64> = status.members.iter().filter(|m| !m.voter).map(|m| m.id).collect();
@@ -227,7 +227,7 @@ fn membership_at_end(world: &mut World, rng: &mut Rng) {
     membership(world, rng, 0);
 }
 
-fn transfer(world: &mut World, rng: &mut Rng, _: u64) {
+pub(super) fn transfer(world: &mut World, rng: &mut Rng, _: u64) {
     let Some(status) = world.leader().and_then(|id| world.status(id)) else { return };
     let voters: Vec<u64> = status.members.iter().filter(|m| m.voter).map(|m| m.id).collect();
     let Some(id) = rng.pick(&voters).copied() else { return };
@@ -239,6 +239,6 @@ fn transfer_at_end(world: &mut World, rng: &mut Rng) {
 }
 
 /// The deadline of a command, by the clock of the process that runs it.
-fn deadline() -> std::time::Instant {
+pub(super) fn deadline() -> std::time::Instant {
     (tokio::time::Instant::now() + COMMAND_LIMIT).into_std()
 }

@@ -1,21 +1,29 @@
 //! A machine with its disk, and the member's process while it runs: a tokio runtime of its own, whose clock the world
 //! advances.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use raft_node::environment::Faults;
+use raft_node::environment::{Faults, slow_blocking_work};
 use raft_node::{Exit, Hooks, Node, NodeConfig, StartError};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
 
 use super::crash_point::CrashPoints;
-use super::disk::SharedDisk;
+use super::disk::{Disk, SharedDisk};
 use super::environment::{SimulatedEnvironment, StateChanges};
 use super::network::Network;
 use super::state_files::StateFiles;
 use crate::common::tasks::ProcessId;
+
+/// The free space of a disk that is not full.
+pub const AMPLE_BYTES: u64 = 1 << 40;
+/// No world gives out a higher member id.
+const MEMBER_ID_MAX: u64 = 200;
+/// A slow start is slow for this long at most, so that it fits into every limit that is checked.
+const SLOW_START_US: u64 = 2_000_000;
 
 /// A machine. Its disk outlives its processes.
 pub struct Machine {
@@ -43,6 +51,48 @@ pub struct Machine {
     pub rate_ppm: u64,
     /// Its member was removed from the cluster, and does not come back.
     pub is_removed: bool,
+    /// Its member must keep running, also after its removal, because it can tell that another disk was restored.
+    pub is_witness: bool,
+    /// It has lost data, so its member may fence itself.
+    pub is_damaged: bool,
+    /// It was restored to a cluster of its own, which clients and checkers do not see.
+    pub is_forked: bool,
+    /// The other machines in the member list, which a master keeps outside its data directory.
+    pub member_list: BTreeSet<u64>,
+    /// How long each blocking step of a start takes.
+    pub start_step: Duration,
+    /// Tells its processes how much space is free.
+    pub faults: Arc<Faults>,
+}
+
+impl Machine {
+    /// Locks its disk.
+    pub fn lock_disk(&self) -> MutexGuard<'_, Disk> {
+        self.disk.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether its log has begun.
+    pub fn has_log(&self) -> bool {
+        self.lock_disk().durable.last_index() > 0
+    }
+
+    /// The id in its data directory.
+    pub fn member_id(&self) -> Option<u64> {
+        let identity = raft_log::Identity::read(&self.folder).ok()??;
+        (identity.member != 0).then_some(identity.member)
+    }
+
+    /// Whether its data directory has the marker of a fence.
+    pub fn is_fenced(&self) -> bool {
+        self.folder.join("fenced").exists()
+    }
+
+    /// Sets the free space of its disk, whichever id its member has.
+    pub fn set_free_bytes(&self, bytes: u64) {
+        for member in 0..=MEMBER_ID_MAX {
+            self.faults.fill_disk(member, Some(bytes));
+        }
+    }
 }
 
 /// The result of a member's start, once there is one.
@@ -58,6 +108,9 @@ pub struct Process {
     pub exit: Arc<Mutex<Option<String>>>,
     /// Runs all its tasks.
     pub runtime: Runtime,
+    /// When it was started, by the time of the world.
+    pub started_us: u64,
+    start_step: Duration,
     start_result: StartResult,
     begun: Instant,
     /// Its own time since it began, in millionths of microseconds.
@@ -82,14 +135,11 @@ impl Process {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
         let exit = Arc::<Mutex<Option<String>>>::default();
         let reason = exit.clone();
-        let faults = Arc::new(Faults::default());
-        for member in 0..100 {
-            faults.fill_disk(member, Some(1 << 40));
-        }
+        let folder = machine.folder.clone();
         let (disk, files, crash_points) = (machine.disk.clone(), machine.files.clone(), machine.crash_points.clone());
-        let environment = SimulatedEnvironment { process: id, disk, files, crash_points, network, changes };
+        let environment = SimulatedEnvironment { process: id, folder, disk, files, crash_points, network, changes };
         let hooks = Hooks {
-            faults: Some(faults),
+            faults: Some(machine.faults.clone()),
             environment: Some(Arc::new(environment)),
             exit: Exit::with(move |why| {
                 reason.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(|| why.to_owned());
@@ -102,7 +152,18 @@ impl Process {
             *result.lock().unwrap_or_else(PoisonError::into_inner) = Some(node);
         });
         let begun = runtime.block_on(async { Instant::now() });
-        Self { id, node: None, exit, runtime, start_result, begun, local: 0, now_us }
+        Self {
+            id,
+            node: None,
+            exit,
+            runtime,
+            started_us: now_us,
+            start_step: machine.start_step,
+            start_result,
+            begun,
+            local: 0,
+            now_us,
+        }
     }
 
     /// Runs it until now. `rate_ppm` is the rate of its clock.
@@ -110,7 +171,11 @@ impl Process {
         self.local += u128::from(now_us - self.now_us) * u128::from(rate_ppm);
         self.now_us = now_us;
         let until = self.begun + Duration::from_micros(u64::try_from(self.local / 1_000_000).unwrap_or(u64::MAX));
+        if self.node.is_none() && now_us < self.started_us + SLOW_START_US {
+            slow_blocking_work(self.start_step);
+        }
         self.runtime.block_on(async { tokio::time::sleep_until(until).await });
+        slow_blocking_work(Duration::ZERO);
     }
 
     /// Ends a pause: its clock jumps to now.

@@ -7,7 +7,9 @@
 //! worlds.
 
 pub mod crash_point;
+pub mod directory_copy;
 pub mod disk;
+pub mod disk_loss;
 pub mod environment;
 pub mod faults;
 pub mod lasting;

@@ -6,7 +6,7 @@ use raft_node::{Autopilot, Compaction, Limits, Timing};
 
 use super::lasting::Conditions;
 use super::settings::Settings;
-use super::{faults, scripts};
+use super::{disk_loss, faults, scripts};
 use crate::common::fault::ScheduledFault;
 use crate::common::link::LinkConditions;
 use crate::common::rng::Rng;
@@ -26,6 +26,8 @@ pub struct Plan {
     pub length_us: u64,
     /// Progress under these conditions is checked before faults and workloads begin.
     pub lasting: Option<Conditions>,
+    /// Whether the faults are rows of [`disk_loss::faults::ALL`], in place of [`faults::ALL`].
+    pub loses_disks: bool,
 }
 
 impl Plan {
@@ -68,7 +70,7 @@ impl Plan {
             drift_ppm: if rng.permille(300) { rng.between(0, 100_000) } else { 0 },
         };
         let workloads = workloads::draw(&mut rng.fork(1), |_| true);
-        let mut plan = Self { settings, faults: Vec::new(), workloads, length_us, lasting: None };
+        let mut plan = Self { settings, faults: Vec::new(), workloads, length_us, lasting: None, loses_disks: false };
         plan.draw_faults(&mut rng.fork(2));
         let mut script_rng = rng.fork(3);
         let script = scripts::ALL.iter().find(|script| match &overrides.script {
@@ -82,6 +84,11 @@ impl Plan {
         }
         overrides.apply(&mut plan.faults, &mut plan.workloads, &mut plan.length_us);
         plan
+    }
+
+    /// The name of a fault's kind.
+    pub fn fault_name(&self, fault: &ScheduledFault) -> &'static str {
+        if self.loses_disks { disk_loss::faults::ALL[fault.kind].name } else { faults::ALL[fault.kind].name }
     }
 
     fn draw_faults(&mut self, rng: &mut Rng) {

@@ -1,5 +1,6 @@
 //! Runs the plan of a real world.
 
+use super::disk_loss::world::DiskLossWorld;
 use super::faults;
 use super::plan::Plan;
 use super::world::World;
@@ -8,8 +9,11 @@ use crate::workloads;
 
 /// Runs a plan.
 pub fn run(plan: Plan) -> WorldResult {
-    let Plan { settings, faults, workloads, length_us, lasting } = plan;
+    let Plan { settings, faults, workloads, length_us, lasting, loses_disks } = plan;
     let mut world = World::new(settings, workloads::need_managers(&workloads));
+    if loses_disks {
+        return simulate(DiskLossWorld::new(world, &faults, length_us), settings.seed, &workloads, length_us);
+    }
     if let Some(conditions) = lasting {
         conditions.check_progress(&mut world);
     }

@@ -1,7 +1,9 @@
 //! Scripts: faults in an order to which independent ones combine too seldom. One row each in [`ALL`].
 
+use std::time::Duration;
+
 use super::plan::Plan;
-use super::{faults, lasting};
+use super::{disk_loss, faults, lasting};
 use crate::common::fault::ScheduledFault;
 use crate::common::rng::Rng;
 use crate::workloads;
@@ -23,6 +25,7 @@ pub static ALL: &[Script] = &[
     Script { name: "spare-follower", chance_permille: 30, draw: spare_follower },
     // Its worlds are ten times as long as others, so it runs only when it is named.
     Script { name: "lasting", chance_permille: 0, draw: lasting::draw },
+    Script { name: "disk-loss", chance_permille: 100, draw: disk_loss },
 ];
 
 /// One member is down until it needs a snapshot, is killed while it installs it, and leads when members join that need one.
@@ -46,7 +49,7 @@ fn late_answers(rng: &mut Rng, _: &mut Plan) -> Vec<ScheduledFault> {
 /// While one client writes at the leader, it loses some followers and then all, and the members change.
 fn spare_follower(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
     (plan.settings.links.delay_us, plan.settings.sync_us) = ((100, 1_000), (50, 500));
-    let row = workloads::ALL.iter().position(|workload| workload.name == "at_leader").expect("a workload's name");
+    let row = workload("at_leader");
     plan.workloads = vec![(row, workloads::ALL[row].most)];
     let round = |round: u64| {
         let at_us = 800_000 + round * 800_000;
@@ -57,6 +60,23 @@ fn spare_follower(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
         ]
     };
     (0..3).flat_map(round).collect()
+}
+
+/// Disks are emptied, partly deleted, restored and filled. These worlds are long, so their clients are few, or there are none.
+fn disk_loss(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
+    plan.loses_disks = true;
+    plan.settings.members = [1, 3, 3, 3, 5][rng.index(5)];
+    if rng.permille(300) {
+        plan.workloads.clear();
+        plan.settings.compaction.every = Duration::ZERO;
+    } else {
+        plan.workloads = vec![(workload("occasional"), 3), (workload("holders"), 3), (workload("watches"), 1)];
+    }
+    disk_loss::schedule::draw(rng, plan.settings.members)
+}
+
+fn workload(name: &str) -> usize {
+    workloads::ALL.iter().position(|workload| workload.name == name).expect("a workload's name")
 }
 
 fn fault(name: &str, at_us: u64, length_us: u64, rng: &mut Rng) -> ScheduledFault {

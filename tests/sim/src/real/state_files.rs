@@ -98,6 +98,22 @@ impl StateFiles {
         lock(&self.written).clone()
     }
 
+    /// What a loss of power would leave.
+    pub(super) fn flushed(&self) -> AppliedState {
+        lock(&self.durable).clone()
+    }
+
+    /// The last applied entry.
+    pub(super) fn applied(&self) -> LastApplied {
+        lock(&self.written).applied.clone()
+    }
+
+    /// Replaces the files, while they are not open.
+    pub(super) fn replace(&self, state: AppliedState) {
+        *lock(&self.durable) = state;
+        self.crash();
+    }
+
     /// Flushes the buffers.
     pub fn flush_buffers(&self) {
         if self.crash_points.was_killed() {

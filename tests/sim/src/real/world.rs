@@ -1,8 +1,9 @@
 //! A real world: machines and their network, in steps of a millisecond of virtual time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use raft_node::{AdminError, Node, NodeConfig, PeerTls, StartError};
 use raft_state::store::{Member, MemberKind, StoreStatus};
@@ -13,7 +14,7 @@ use tokio::sync::watch;
 use super::crash_point::{CrashPoint, CrashPoints};
 use super::disk::Disk;
 use super::environment::{StateChange, StateChanges, address};
-use super::machine::{Machine, Process};
+use super::machine::{AMPLE_BYTES, Machine, Process};
 use super::network::Network;
 use super::settings::Settings;
 use super::state_files::{Checkpoints, StateFiles};
@@ -29,9 +30,11 @@ use crate::kube::manager::{self, TokioRuntime};
 use crate::simulation::SimulatedWorld;
 
 /// The world's step: the shortest time that tokio's timers tell apart.
-const STEP_US: u64 = 1_000;
+pub(super) const STEP_US: u64 = 1_000;
 /// A process that is paused for longer loses its connections: it answers no keep-alive pings.
 const KEEP_ALIVE_US: u64 = 1_000_000;
+/// How long the only founder waits for a call before it founds a cluster, as a master without a member list does.
+const FOUNDING_DELAY: Duration = Duration::from_secs(3);
 /// The cluster's id.
 const CLUSTER: &str = "simulated";
 
@@ -56,7 +59,7 @@ pub struct World {
     pub killed_in_install: Option<u64>,
     /// Whether members run the manager.
     has_managers: bool,
-    machines: BTreeMap<u64, Machine>,
+    pub(super) machines: BTreeMap<u64, Machine>,
     tasks: Tasks,
     changes: StateChanges,
     checkpoints: Arc<Checkpoints>,
@@ -123,7 +126,7 @@ impl World {
         self.clock.now_us()
     }
 
-    fn record(&mut self, machine: u64, what: &'static str, a: u64, b: u64) {
+    pub(super) fn record(&mut self, machine: u64, what: &'static str, a: u64, b: u64) {
         self.trace.add(Step { at_us: self.now_us(), machine, what, a, b });
     }
 
@@ -147,7 +150,14 @@ impl World {
             paused_since_us: 0,
             rate_ppm,
             is_removed: false,
+            is_witness: false,
+            is_damaged: false,
+            is_forked: false,
+            member_list: BTreeSet::new(),
+            start_step: Duration::ZERO,
+            faults: Arc::default(),
         };
+        machine.set_free_bytes(AMPLE_BYTES);
         self.machines.insert(id, machine);
         self.start(id);
     }
@@ -179,8 +189,14 @@ impl World {
         let id = machine.id;
         // A machine that joins knows the addresses of all current members.
         let others = self.ids().into_iter().filter(|other| *other != id);
+        // A founder whose member list names later members asks them too, and founds no cluster.
+        let later: Vec<String> = machine.member_list.range(self.settings.members + 1..).copied().map(address).collect();
+        let mut timing = self.settings.timing;
+        if self.settings.members == 1 && machine.is_first && machine.starts > 1 && later.is_empty() {
+            timing.founding_delay = FOUNDING_DELAY;
+        }
         NodeConfig {
-            id: if machine.is_first { id } else { 0 },
+            id: if machine.is_first && later.is_empty() { id } else { 0 },
             name: format!("m{id}"),
             cluster_id: CLUSTER.to_owned(),
             kind: MemberKind::Master,
@@ -189,11 +205,11 @@ impl World {
             etcd_url: String::new(),
             data_dir: machine.folder.clone(),
             peer_listen: ([127, 0, 0, 1], 2380).into(),
-            peers: if machine.is_first { Vec::new() } else { others.map(address).collect() },
+            peers: if machine.is_first { later } else { others.map(address).collect() },
             initial_members: if machine.is_first { first } else { Vec::new() },
             tls: watch::channel(PeerTls::default()).1,
             keyring: Arc::new(TestKeyring),
-            timing: self.settings.timing,
+            timing,
             compaction: self.settings.compaction,
             limits: self.settings.limits,
             member_list: Default::default(),
@@ -348,6 +364,14 @@ impl World {
             self.start(id);
             return;
         }
+        let was_discarded =
+            std::mem::take(&mut machine.disk.lock().unwrap_or_else(PoisonError::into_inner).was_discarded);
+        if was_discarded {
+            machine.is_forked = false;
+            if !machine.is_damaged {
+                self.monitor.report(process.id, "sound data is kept", "it has discarded its log".to_owned());
+            }
+        }
         match process.take_start_result() {
             Some(Ok(node)) => {
                 let handle = process.runtime.handle().clone();
@@ -356,9 +380,12 @@ impl World {
                     let (store, boot) = (node.clone(), node.boot_id());
                     handle.spawn(async move { manager::start(store, boot, Arc::new(TokioRuntime)) });
                 }
-                self.cluster.add(id, Arc::new(RealStore { node, handle, clock: self.clock.clone() }));
+                if !machine.is_forked {
+                    self.cluster.add(id, Arc::new(RealStore { node, handle, clock: self.clock.clone() }));
+                }
                 self.record(id, "serves", 0, 0);
             }
+            Some(Err(_)) if machine.is_damaged => self.crash(id, false),
             Some(Err(error)) => self.report_failed_start(id, &error),
             None => self.check_process(id),
         }
@@ -371,16 +398,18 @@ impl World {
 
     /// Removes a process that has exited by itself, and one whose member was removed.
     fn check_process(&mut self, id: u64) {
-        let Some(process) = self.machines.get(&id).and_then(|machine| machine.process.as_ref()) else { return };
+        let Some(machine) = self.machines.get(&id) else { return };
+        let Some(process) = &machine.process else { return };
         let process_id = process.id;
         if let Some(why) = process.exit_reason() {
+            let is_rightly_fenced = machine.is_fenced() && (machine.is_damaged || !machine.has_log());
             // A leader whose disk hangs for long exits.
-            let allowed = why.contains("has not finished a write");
+            let allowed = is_rightly_fenced || why.contains("has not finished a write");
             self.crash(id, false);
             if !allowed {
                 self.monitor.report(process_id, "members live on", why);
             }
-        } else if self.status(id).is_some_and(|status| status.removed) {
+        } else if !machine.is_witness && self.status(id).is_some_and(|status| status.removed) {
             self.record(id, "removed", 0, 0);
             self.crash(id, false);
             if let Some(machine) = self.machines.get_mut(&id) {
@@ -393,6 +422,9 @@ impl World {
     fn check_changes(&mut self) {
         let changes = std::mem::take(&mut *self.changes.lock().unwrap_or_else(PoisonError::into_inner));
         for StateChange { process, at, entry, after } in changes {
+            if self.machines[&process.0].is_forked {
+                continue;
+            }
             let hash = u64::try_from(after.hash() & u128::from(u64::MAX)).unwrap_or(0);
             self.record(process.0, if entry.is_some() { "applies" } else { "takes in" }, at.index, hash);
             match entry {

@@ -65,11 +65,11 @@ impl WorldKind<'_> {
             }
             Self::Real(_) => {
                 let plan = real::plan::Plan::of(seed, overrides);
-                let named = |fault: ScheduledFault| (real::faults::ALL[fault.kind].name, fault);
+                let named = |fault: &ScheduledFault| (plan.fault_name(fault), *fault);
                 PlanOutline {
                     members: plan.settings.members,
                     length_us: plan.length_us,
-                    faults: plan.faults.into_iter().map(named).collect(),
+                    faults: plan.faults.iter().map(named).collect(),
                     workloads: plan.workloads,
                 }
             }

@@ -12,7 +12,7 @@ mod history;
 mod holders;
 pub(crate) mod jobs;
 mod leases;
-mod objects;
+pub(crate) mod objects;
 mod owners;
 pub(crate) mod quotas;
 pub(crate) mod rights;
@@ -90,6 +90,8 @@ pub static ALL: &[Workload] = &[
     Workload { name: "at_leader", chance_permille: 0, most: 4, needs: Needs::Stores, start: objects::start_at_leader },
     // It runs only when it is named, for its binding is no object that managers could read.
     Workload { name: "rights", chance_permille: 0, most: 4, needs: Needs::Stores, start: rights::start },
+    // For the script `disk-loss`, whose worlds are too long for busy clients.
+    Workload { name: "occasional", chance_permille: 0, most: 3, needs: Needs::Stores, start: objects::start_slow },
 ];
 
 /// Whether one of these rows needs managers.

@@ -31,6 +31,11 @@ pub fn start_at_leader(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
     spawn(cluster, rng, clients, Shape { keys: 8, pause_us: 1_000, pick: |cluster, _| cluster.leader() });
 }
 
+/// Starts clients that make a few calls a second.
+pub fn start_slow(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
+    spawn(cluster, rng, clients, Shape { keys: 4, pause_us: 200_000, pick: Cluster::pick });
+}
+
 /// What the clients of a world have in common.
 #[derive(Clone, Copy)]
 struct Shape {

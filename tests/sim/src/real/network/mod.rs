@@ -232,6 +232,11 @@ impl Network {
         connections.cut.entry((from, to)).or_insert(now_us);
     }
 
+    /// Whether the link from one machine to another is cut, in this direction.
+    pub fn is_cut(&self, from: u64, to: u64) -> bool {
+        self.lock().cut.contains_key(&(from, to))
+    }
+
     /// Slows the link from one machine to another, in this direction, until all links are restored.
     pub fn delay(&self, from: u64, to: u64, by_us: u64) {
         self.lock().delayed_us.insert((from, to), by_us);
