@@ -18,9 +18,8 @@ async fn grow_and_put_back(cluster: &mut Cluster) -> MemberList {
     let first = cluster.start_one(1).await;
     cluster.join(MemberKind::Master).await;
     cluster.join(MemberKind::Master).await;
-    for id in [2, 3] {
-        cluster.wait_rejoined(id).await;
-    }
+    let voters = || first.status().borrow().members.iter().filter(|member| member.voter).count();
+    wait_for("three voters", || (voters() == 3).then_some(())).await;
     while first.cluster_status(Instant::now() + TIMEOUT).await.unwrap().changing {}
     cluster.create(1, "kept").await.unwrap();
     assert!(sees(cluster.node(2), "kept").await && sees(cluster.node(3), "kept").await);

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures::FutureExt;
 use raft_node::environment::{Faults, slow_blocking_work};
 use raft_node::{Exit, Hooks, Node, NodeConfig, StartError};
 use tokio::runtime::{Builder, Runtime};
@@ -59,6 +60,8 @@ pub struct Machine {
     pub is_forked: bool,
     /// The other machines in the member list, which a master keeps outside its data directory.
     pub member_list: BTreeSet<u64>,
+    /// The position that the member list records, and the data directory that it is about.
+    pub listed: Option<(raft_node::Identity, raft_node::Position)>,
     /// How long each blocking step of a start takes.
     pub start_step: Duration,
     /// Tells its processes how much space is free.
@@ -66,6 +69,21 @@ pub struct Machine {
 }
 
 impl Machine {
+    /// The position that the member list records for the current data directory.
+    pub fn listed_position(&self) -> raft_node::Position {
+        let identity = raft_node::Identity::read(&self.folder).ok().flatten();
+        let listed = self.listed.as_ref().filter(|(owner, _)| Some(owner) == identity.as_ref());
+        listed.map(|(_, position)| *position).unwrap_or_default()
+    }
+
+    /// Records the latest stored membership in the member list.
+    pub fn list_position(&mut self) {
+        let node = self.process.as_ref().and_then(|process| process.node.as_ref());
+        if let Some(stored) = node.and_then(|node| node.stored_membership(self.listed_position()).now_or_never()?) {
+            self.listed = raft_node::Identity::read(&self.folder).ok().flatten().zip(Some(stored));
+        }
+    }
+
     /// Locks its disk.
     pub fn lock_disk(&self) -> MutexGuard<'_, Disk> {
         self.disk.lock().unwrap_or_else(PoisonError::into_inner)

@@ -154,6 +154,7 @@ impl World {
             is_damaged: false,
             is_forked: false,
             member_list: BTreeSet::new(),
+            listed: None,
             start_step: Duration::ZERO,
             faults: Arc::default(),
         };
@@ -189,14 +190,16 @@ impl World {
         let id = machine.id;
         // A machine that joins knows the addresses of all current members.
         let others = self.ids().into_iter().filter(|other| *other != id);
-        // A founder whose member list names later members asks them too, and founds no cluster.
-        let later: Vec<String> = machine.member_list.range(self.settings.members + 1..).copied().map(address).collect();
+        let member_list = raft_node::MemberList {
+            peers: machine.member_list.iter().copied().map(address).collect(),
+            stored: machine.listed_position(),
+        };
         let mut timing = self.settings.timing;
-        if self.settings.members == 1 && machine.is_first && machine.starts > 1 && later.is_empty() {
+        if self.settings.members == 1 && machine.is_first && machine.starts > 1 {
             timing.founding_delay = FOUNDING_DELAY;
         }
         NodeConfig {
-            id: if machine.is_first && later.is_empty() { id } else { 0 },
+            id: if machine.is_first { id } else { 0 },
             name: format!("m{id}"),
             cluster_id: CLUSTER.to_owned(),
             kind: MemberKind::Master,
@@ -205,14 +208,14 @@ impl World {
             etcd_url: String::new(),
             data_dir: machine.folder.clone(),
             peer_listen: ([127, 0, 0, 1], 2380).into(),
-            peers: if machine.is_first { later } else { others.map(address).collect() },
+            peers: if machine.is_first { Vec::new() } else { others.map(address).collect() },
             initial_members: if machine.is_first { first } else { Vec::new() },
             tls: watch::channel(PeerTls::default()).1,
             keyring: Arc::new(TestKeyring),
             timing,
             compaction: self.settings.compaction,
             limits: self.settings.limits,
-            member_list: Default::default(),
+            member_list,
             autopilot: self.settings.autopilot,
             scrub: raft_node::Scrub::default(),
             level: raft_node::FEATURE_LEVEL,

@@ -228,6 +228,7 @@ impl Injector {
         let machine = self.machine(1);
         if is_restored || rng.permille(500) {
             machine.member_list.clear();
+            machine.listed = None;
         }
         if is_restored {
             copy.restore(machine);

@@ -73,6 +73,7 @@ impl DiskLossWorld {
             if list.is_empty() || (status.ready && status.members.iter().any(|member| member.id == status.id)) {
                 *list = status.members.iter().map(|member| machine_at(&member.peer_address)).collect();
                 list.remove(&id);
+                injector.machine(id).list_position();
             }
         }
     }
