@@ -15,14 +15,15 @@ use crate::fence::{self, Fence};
 use crate::log::disk::LogDisk;
 use crate::log::pending_writes::PendingWrites;
 use crate::log::storage::LogStorage;
+use crate::members::recover::latest_membership;
 use crate::metrics::Metrics;
 use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::repair::rebuild::{self, OpenError};
 use crate::state::hash_history::HashHistory;
-use crate::state::machine::{self, ApplyListeners, OpenedState};
+use crate::state::machine::{self, ApplyListeners, OpenedState, StateMachine};
 use crate::state::pending_proposals::PendingProposals;
 use crate::state::removed_ids::RemovedIds;
-use crate::types::{StoredMembership, Vote, position};
+use crate::types::{Vote, position};
 
 /// Parts of a member that exist before its data folder is opened.
 pub(crate) struct SharedParts {
@@ -120,13 +121,10 @@ pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<Op
                 (disk, Some(database.clone()), (database, state, applied))
             }
         };
-        let has_entries = disk.range().1.is_some();
         let state = machine::open(&folder, loaded, &disk, keyring.clone(), listeners)?;
         rebuild::check_log_and_state(&disk, state.machine.applied())?;
         let log = LogStorage::new(disk, pending_writes, metrics.clone());
-        // A restored cluster begins with a state and no log.
-        let log_is_empty = !has_entries && state.machine.applied().is_none();
-        let identity = load_identity(&folder, &config, log_is_empty, &state.machine.membership())?;
+        let identity = load_identity(&folder, &config, &log.disk(), &state.machine)?;
         let snapshot_receiver =
             SnapshotReceiver::new(folder.join("incoming"), state.storage.clone(), keyring, metrics)?;
         Ok(OpenedData { lock, identity, log, state, database, snapshot_receiver })
@@ -135,24 +133,25 @@ pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<Op
 }
 
 /// Reads the identity, and completes it: a new directory draws a birth, and a restored one gets its cluster and its id. Blocks.
-fn load_identity(
-    folder: &Path,
-    config: &NodeConfig,
-    log_is_empty: bool,
-    membership: &StoredMembership,
-) -> io::Result<Identity> {
+fn load_identity(folder: &Path, config: &NodeConfig, log: &LogDisk, machine: &StateMachine) -> io::Result<Identity> {
+    // A restored cluster begins with a state and no log.
+    let last = log.range().1.max(machine.applied());
     let stored = Identity::read(folder)?;
     let new = || Identity { cluster: String::new(), member: 0, birth: RandomSource.id() };
     let mut identity = stored.clone().unwrap_or_else(new);
-    if identity.birth == 0 && log_is_empty {
+    if identity.birth == 0 && last.is_none() {
         // Its id is unused, and comes with the configuration.
         return Ok(Identity { cluster: identity.cluster, ..new() });
     }
     if identity.cluster.is_empty() {
         identity.cluster.clone_from(&config.cluster_id);
     }
-    if identity.member == 0 && !log_is_empty {
+    if identity.member == 0
+        && let Some(last) = last
+    {
         // A founder that was rebuilt has a later id than the configured one.
+        let logged = latest_membership(log, position(machine.applied()).entries, last.index)?;
+        let membership = logged.unwrap_or_else(|| machine.membership().membership().clone());
         let namesakes = membership.nodes().filter(|(_, member)| member.name == config.name);
         identity.member = namesakes.map(|(id, _)| *id).fold(config.id, u64::max);
     }

@@ -29,6 +29,7 @@ use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::metrics::Metrics;
 use crate::peer::connections::{Lane, Peers};
 use crate::peer::convert;
+use crate::peer::discovery::send_hello;
 use crate::peer::stored_logs::stored_entries;
 use crate::raft::Raft;
 use crate::state::applied::AppliedState;
@@ -375,10 +376,16 @@ impl ConsistencyChecker {
         let calls = others.map(|(&member, address)| {
             let peers = self.peers.clone();
             let client = peers.client(member, &address.peer, Lane::Control).ok();
+            let address = address.peer.clone();
             let index = request.index;
             let request = pb::CompareRequest { header: peers.headers.to(member), ..request.clone() };
             let call = async move {
-                let answer = timeout(TIMEOUT, client?.compare(request)).await.ok()?.ok()?.into_inner();
+                let Ok(answer) = timeout(TIMEOUT, client?.compare(request)).await.ok()? else {
+                    // A member that has lost its data, or went back to an old disk, learns from this where its cluster is.
+                    let _ = send_hello(&peers, member, &address, Lane::Control).await;
+                    return None;
+                };
+                let answer = answer.into_inner();
                 peers.headers.check(answer.header.as_ref()).is_ok().then_some(answer)
             };
             async move { (member, index, call.await) }

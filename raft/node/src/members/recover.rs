@@ -16,6 +16,7 @@ use raft_state::{Command, Keyring, Revision};
 use tokio::sync::oneshot;
 
 use crate::environment::simulation::RandomSource;
+use crate::fence;
 use crate::log::disk::LogDisk;
 use crate::log::payload;
 use crate::state::applied::decode_applied;
@@ -101,6 +102,10 @@ pub async fn recover(folder: &Path, keyring: Arc<dyn Keyring>, cluster_id: &str)
     let (done, written) = oneshot::channel();
     log.append(entries, move |result| drop(done.send(result)));
     written.await.map_err(|_| io::Error::other("the thread that writes the log is gone"))??;
+    // A fence keeps a member out of its old cluster. The operator has chosen its data for the new one.
+    if fence::reason(folder)?.is_some() {
+        fence::clear(folder)?;
+    }
     Ok(survivor)
 }
 
@@ -135,7 +140,7 @@ async fn open(folder: &Path, keyring: Arc<dyn Keyring>) -> io::Result<StoppedMem
 }
 
 /// The last membership in the log, from an index on.
-fn latest_membership(log: &LogDisk, from: u64, last: u64) -> io::Result<Option<Membership>> {
+pub(crate) fn latest_membership(log: &LogDisk, from: u64, last: u64) -> io::Result<Option<Membership>> {
     let mut latest = None;
     let mut next = from;
     while next <= last {

@@ -104,6 +104,13 @@ async fn a_majority_that_went_back_does_not_start_and_keeps_its_data() {
     for data in data {
         assert!(data.join("log").exists() && !data.join("damaged").exists(), "the data are kept");
     }
+
+    cluster.kill(leader).await;
+    let mut config = cluster.config(victims[0]);
+    config.data_dir.set_extension("survivor");
+    copy_folder(&cluster.config(victims[0]).data_dir, &config.data_dir);
+    raft_node::recover(&config.data_dir, config.keyring, "another").await.expect("a recovery");
+    assert!(!config.data_dir.join("fenced").exists(), "a recovery lifts the fence");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
