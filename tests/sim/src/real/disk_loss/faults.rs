@@ -44,8 +44,8 @@ pub static ALL: &[Fault<Injector>] = &[
 /// Five voters and a replacement. More machines only make a world slower.
 const MACHINES_MAX: usize = 6;
 /// What a partial deletion leaves.
-const REMAINS: [&[&str]; 7] =
-    [&[IDENTITY], &[IDENTITY], &[LOG], &[STATE], &[IDENTITY, LOG], &[IDENTITY, STATE], &[LOG, STATE]];
+const REMAINS: [&[&str]; 8] =
+    [&[IDENTITY], &[IDENTITY], &[IDENTITY], &[LOG], &[STATE], &[IDENTITY, LOG], &[IDENTITY, STATE], &[LOG, STATE]];
 /// More entries than a new leader writes by itself, so that a truncated log ends before its former end.
 const WRITES: u64 = 8;
 
@@ -108,8 +108,9 @@ fn empty_disks(injector: &mut Injector, rng: &mut Rng, length_us: u64) {
 }
 
 fn partly_delete_disks(injector: &mut Injector, rng: &mut Rng, length_us: u64) {
+    let kept = REMAINS[rng.index(REMAINS.len())];
     for id in some_machines(injector, rng) {
-        injector.delete(id, REMAINS[rng.index(REMAINS.len())], rng, length_us);
+        injector.delete(id, kept, rng, length_us);
     }
 }
 

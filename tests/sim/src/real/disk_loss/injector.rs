@@ -1,6 +1,7 @@
 //! The injector: it knows which disks are sound, and applies only the faults that the fault model covers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use raft_state::store::MemberKind;
 
@@ -21,6 +22,8 @@ const WITNESS_SILENT_US: u64 = 7_000_000;
 const WITNESS_NEEDED_US: u64 = 14_000_000;
 /// A damaged member that keeps its id is sound when it has been up to date for this long: two consistency checks.
 const REPAIRED_AFTER_US: u64 = 2_000_000;
+/// With such steps a member starts after the only founder listens, and well within its founding delay.
+const CALLER_STEP: Duration = Duration::from_millis(20);
 
 /// What the schedule waits for. Faults neither begin nor end meanwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +41,8 @@ struct Loss {
     /// The id that the member had.
     member: u64,
     is_log_lost: bool,
+    /// The lowest id that the disk may have: that of a copy can be older.
+    lowest_id: u64,
     /// What was committed by then.
     committed: u64,
     /// When the member was last seen not to be up to date.
@@ -160,8 +165,14 @@ impl Injector {
     /// Stops a sound machine, whose disk is about to lose data.
     fn begin_loss(&mut self, id: u64, is_log_lost: bool, witness: Option<u64>, rng: &mut Rng, length_us: u64) {
         let member = self.sound()[&id];
-        let loss =
-            Loss { member, is_log_lost, committed: self.quorums.committed, behind_us: self.world.now_us(), witness };
+        let loss = Loss {
+            member,
+            lowest_id: member,
+            is_log_lost,
+            committed: self.quorums.committed,
+            behind_us: self.world.now_us(),
+            witness,
+        };
         self.losses.insert(id, loss);
         self.has_lost_data = true;
         let lost = self.losses.values().filter(|loss| loss.is_log_lost).map(|loss| loss.member).collect();
@@ -212,8 +223,13 @@ impl Injector {
         let Some((copy, witness)) = choice.map(|(copy, witness)| ((*copy).clone(), *witness)) else { return };
 
         self.begin_loss(id, false, Some(witness), rng, length_us);
-        copy.restore(self.machine(id));
+        self.restore_copy(id, &copy);
         self.world.record(id, "is restored to", copy.last_index, witness);
+    }
+
+    fn restore_copy(&mut self, id: u64, copy: &DiskCopy) {
+        copy.restore(self.machine(id));
+        self.losses.entry(id).and_modify(|loss| loss.lowest_id = copy.member);
     }
 
     /// The only founder loses every trace of the others: its disk is emptied, or its whole machine is restored to the time before
@@ -231,12 +247,19 @@ impl Injector {
             machine.listed = None;
         }
         if is_restored {
-            copy.restore(machine);
             machine.is_forked = true;
+            self.restore_copy(1, &copy);
         } else {
             delete_except(machine, &[]);
         }
         self.world.record(1, "forgets the others", u64::from(is_restored), 0);
+
+        // A master says hello when it reconnects. The simulated network has no idle connections, so a restart stands in for that.
+        let caller = self.world.ids()[1];
+        self.machine(1).start_step = Duration::ZERO;
+        self.machine(caller).start_step = CALLER_STEP;
+        self.world.start(1);
+        self.crash(caller, rng, 0);
         self.wait_for(Wait::Founder);
     }
 
@@ -259,6 +282,12 @@ impl Injector {
         self.witnesses.observe(&self.world, &self.working());
         let now_us = self.world.now_us();
         for (id, mut loss) in std::mem::take(&mut self.losses) {
+            let machine = &self.world.machines[&id];
+            if let Some(earlier) = machine.member_id().filter(|member| *member < loss.lowest_id && machine.is_removed) {
+                let text = format!("member {} took its earlier id {earlier}, and has left as removed", loss.member);
+                self.world.monitor.report((id, machine.starts), "a member that lost data rejoins", text);
+            }
+
             let status = self.world.status(id);
             let machine = self.machine(id);
             if machine.is_forked

@@ -11,6 +11,15 @@ const DISKS: &[&str] = &["empty disks", "partly deleted disks", "restored disks"
 const PROCESSES: &[&str] = &["crash one", "crash one", "crash the leader", "crash all", "pause the followers"];
 const MEMBERS: &[&str] = &["replace", "replace", "join", "membership", "transfer"];
 
+/// Subsets whose faults interact most, which half of the worlds take: names, and in how many of a thousand phases one of them happens.
+const THEMES: &[&[(&[&str], u64)]] = &[
+    &[(&["crash all"], 800), (&["empty disks", "empty disks", "partly deleted disks"], 700), (&["slow starts"], 500)],
+    &[(&["leader alone"], 900), (&["restored disks"], 500)],
+    &[(&["leader alone", "one alone"], 900), (&["partly deleted disks"], 500)],
+    &[(&["crash one", "one alone"], 1000), (&["replace"], 500)],
+    &[(&["leader alone"], 600), (&["crash the leader"], 700)],
+];
+
 struct Schedule<'a> {
     rng: &'a mut Rng,
     faults: Vec<ScheduledFault>,
@@ -19,10 +28,18 @@ struct Schedule<'a> {
 
 /// Draws the faults of a cluster with so many founders.
 pub fn draw(rng: &mut Rng, founders: u64) -> Vec<ScheduledFault> {
-    let groups = [PARTITIONS, DISKS, PROCESSES, MEMBERS].map(|names| {
-        let subset: Vec<&str> = (0..rng.between(1, 3)).map(|_| names[rng.index(names.len())]).collect();
-        (subset, [0, 300, 600, 900][rng.index(4)])
-    });
+    let groups: Vec<(Vec<&str>, u64)> = if rng.permille(500) {
+        THEMES[rng.index(THEMES.len())]
+            .iter()
+            .map(|(names, chance_permille)| (names.to_vec(), *chance_permille))
+            .collect()
+    } else {
+        let subset = |names: &[&'static str]| {
+            let subset = (0..rng.between(1, 3)).map(|_| names[rng.index(names.len())]).collect();
+            (subset, [0, 300, 600, 900][rng.index(4)])
+        };
+        [PARTITIONS, DISKS, PROCESSES, MEMBERS].map(subset).into()
+    };
     let mut schedule = Schedule { rng, faults: Vec::new(), now_us: 0 };
     schedule.begin(founders);
 

@@ -64,6 +64,10 @@ impl DiskLossWorld {
     /// Starts the machines that no fault keeps down, and keeps the member lists as masters do.
     fn supervise(&mut self) {
         let injector = &mut self.injector;
+        // The machine of a removed member is switched off, so it does not even refuse connections.
+        for machine in injector.world.machines.values().filter(|machine| machine.is_removed) {
+            injector.world.network.end(machine.id, true);
+        }
         for id in injector.world.ids() {
             if injector.down_until_us.get(&id).is_none_or(|until_us| *until_us <= injector.schedule_us) {
                 injector.world.start(id);
