@@ -1,7 +1,6 @@
 //! The injector: it knows which disks are sound, and applies only the faults that the fault model covers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use raft_state::store::MemberKind;
 
@@ -22,8 +21,6 @@ const WITNESS_SILENT_US: u64 = 7_000_000;
 const WITNESS_NEEDED_US: u64 = 14_000_000;
 /// A damaged member that keeps its id is sound when it has been up to date for this long: two consistency checks.
 const REPAIRED_AFTER_US: u64 = 2_000_000;
-/// With such steps a member starts after the only founder listens, and well within its founding delay.
-const CALLER_STEP: Duration = Duration::from_millis(20);
 
 /// What the schedule waits for. Faults neither begin nor end meanwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -253,13 +250,6 @@ impl Injector {
             delete_except(machine, &[]);
         }
         self.world.record(1, "forgets the others", u64::from(is_restored), 0);
-
-        // A master says hello when it reconnects. The simulated network has no idle connections, so a restart stands in for that.
-        let caller = self.world.ids()[1];
-        self.machine(1).start_step = Duration::ZERO;
-        self.machine(caller).start_step = CALLER_STEP;
-        self.world.start(1);
-        self.crash(caller, rng, 0);
         self.wait_for(Wait::Founder);
     }
 
