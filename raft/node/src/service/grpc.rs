@@ -33,6 +33,12 @@ impl PeerService {
         self.gate.check().map(|()| handlers)
     }
 
+    /// The handlers of a member that may follow another.
+    fn follower(&self) -> Result<&PeerHandlers, Status> {
+        let handlers = self.handlers.get().ok_or_else(not_started)?;
+        handlers.check_may_follow().map(|()| handlers)
+    }
+
     fn hello_before_raft(&self, request: &pb::HelloRequest) -> Result<pb::HelloResponse, Status> {
         let answer = match self.gate.reply().ok_or_else(not_started)? {
             Reply::Empty(birth) => pb::HelloResponse { birth, ..pb::HelloResponse::default() },
@@ -56,11 +62,11 @@ impl Peer for PeerService {
     type ReadIndexStream = ReadIndexStream;
 
     async fn append(&self, request: Request<Streaming<pb::AppendRequest>>) -> Result<Response<AppendStream>, Status> {
-        self.handlers()?.append(request).await
+        self.follower()?.append(request).await
     }
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
-        self.handlers()?.vote(request).await
+        self.follower()?.vote(request).await
     }
 
     async fn pre_vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
@@ -78,14 +84,14 @@ impl Peer for PeerService {
         &self,
         request: Request<pb::SnapshotOffer>,
     ) -> Result<Response<pb::SnapshotProgress>, Status> {
-        self.handlers()?.offer_snapshot(request).await
+        self.follower()?.offer_snapshot(request).await
     }
 
     async fn install_snapshot(
         &self,
         request: Request<Streaming<pb::SnapshotChunk>>,
     ) -> Result<Response<pb::SnapshotInstalled>, Status> {
-        self.handlers()?.install_snapshot(request).await
+        self.follower()?.install_snapshot(request).await
     }
 
     async fn forward(

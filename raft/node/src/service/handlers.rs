@@ -70,6 +70,10 @@ impl PeerHandlers {
         self.headers().of_call(request).check(header)
     }
 
+    pub(crate) fn check_may_follow(&self) -> Result<(), Status> {
+        self.append.member.gate.check_follower(&self.raft().metrics().borrow_watched())
+    }
+
     pub(crate) async fn append(
         &self,
         request: Request<Streaming<pb::AppendRequest>>,
@@ -289,7 +293,7 @@ impl PeerHandlers {
         if self.responder.applied.borrow().index + 1 < stored.entries {
             gate.record_request(stored);
         }
-        gate.check()?;
+        self.check_may_follow()?;
 
         if (1..self.raft().metrics().borrow_watched().current_term).contains(&request.term) {
             return Err(Status::unavailable("the sender is a deposed leader"));

@@ -60,7 +60,10 @@ async fn only_certificates_of_members_are_accepted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_that_needs_no_answer_gets_one_only_when_refused() {
-    let cluster = Cluster::start(1).await;
+    let mut cluster = Cluster::start(3).await;
+    cluster.settle().await;
+    cluster.kill(2).await;
+    cluster.kill(3).await;
     let append = |term, needs_no_answer| AppendRequest {
         header: Some(Header {
             protocol: PROTOCOL_VERSION,
