@@ -5,12 +5,15 @@
 mod auth;
 mod autoscalers;
 mod budgets;
+mod clocks;
 mod cron_jobs;
 mod daemon_sets;
 mod deployments;
+mod driver;
 mod extremes;
 mod garbage;
 mod hashes;
+mod job_counts;
 mod jobs;
 mod mirrored;
 mod namespaces;
@@ -19,6 +22,7 @@ mod pod_gc;
 mod queues;
 mod root_ca;
 mod stateful_sets;
+mod surge;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use serde_json::json;
 use tests_e2e::Cluster;
 use tonic::Code;
 
-use crate::{LIMIT, administrator, channel, connect, trireme};
+use super::{LIMIT, administrator, channel, connect, trireme};
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 /// Log entries before the one that matters.

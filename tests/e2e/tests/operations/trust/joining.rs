@@ -12,7 +12,7 @@ use tests_e2e::client::Credentials;
 use tests_e2e::{Client, Cluster};
 use tonic::{Code, Request};
 
-use crate::{channel, code, eventually, members, token, trireme};
+use super::{channel, code, eventually, members, token, trireme};
 
 /// The request of a machine with this key. Nothing listens at its addresses.
 fn join_request(name: &str, token: &str, key: &KeyPair) -> Result<v1::JoinRequest> {

@@ -15,7 +15,7 @@ use tests_e2e::build::Build;
 use tests_e2e::cluster::binary;
 use tonic::Code;
 
-use crate::{all_vote, channel, code, connect, eventually, members, refused, revocations, token, trireme};
+use super::{all_vote, channel, code, connect, eventually, members, refused, revocations, token, trireme};
 
 /// A master that was started by hand. It is killed when this is dropped.
 struct Joiner(Child);

@@ -18,7 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::Code;
 
-use crate::{
+use super::{
     LIMIT, administrator, all_vote, channel, code, connect, credentials, ended, eventually, refused, revocations,
     trireme,
 };

@@ -2,13 +2,11 @@
 
 #![allow(missing_docs)]
 
-mod driver;
-
 use api_json::{Value, json};
 use server_controllers::runner::PlanResult;
 use server_controllers::{Intent, Moment, PendingPlan};
 
-use driver::RunnerDriver;
+use crate::driver::RunnerDriver;
 
 const NOW: Moment = Moment { wall_us: 1_800_000_000_000_000, steady_us: 0 };
 

@@ -2,8 +2,6 @@
 
 #![allow(missing_docs)]
 
-mod driver;
-
 use api_json::{Value, json};
 use api_kinds::time;
 use server_controllers::controllers::ALL;
@@ -11,7 +9,7 @@ use server_controllers::now::STORE_PROBE;
 use server_controllers::runner::PlanResult;
 use server_controllers::{Intent, Moment, Runner, Timers, View};
 
-use driver::RunnerDriver;
+use crate::driver::RunnerDriver;
 
 const SECOND_US: i64 = 1_000_000;
 const HOUR_S: i64 = 3600;

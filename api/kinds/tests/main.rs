@@ -1,0 +1,5 @@
+//! Tests of the kinds against manifests and recorded responses.
+
+mod manifests;
+mod quantities;
+mod recorded;

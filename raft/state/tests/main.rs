@@ -1,0 +1,6 @@
+//! Tests of the state machine through its public interface.
+
+mod model;
+mod object_history;
+mod txn;
+mod watch_cache;

@@ -1,0 +1,72 @@
+//! End-to-end tests. They run side by side, so each starts its own cluster on its own ports.
+
+#[path = "kubernetes/access_control.rs"]
+mod access_control;
+#[path = "operations/administration.rs"]
+mod administration;
+#[path = "kubernetes/admission.rs"]
+mod admission;
+#[path = "kubernetes/anonymous_access.rs"]
+mod anonymous_access;
+#[path = "operations/backups.rs"]
+mod backups;
+#[path = "docs/command_line.rs"]
+mod command_line;
+#[path = "docs/compose.rs"]
+mod compose;
+#[path = "docs/docs.rs"]
+mod docs;
+#[path = "docs/docs_commands.rs"]
+mod docs_commands;
+#[path = "store/etcd_snapshot.rs"]
+mod etcd_snapshot;
+#[path = "store/etcdctl.rs"]
+mod etcdctl;
+#[path = "operations/formats.rs"]
+mod formats;
+#[path = "kubernetes/golden.rs"]
+mod golden;
+#[path = "store/grpc.rs"]
+mod grpc;
+#[path = "store/grpc_examples.rs"]
+mod grpc_examples;
+#[path = "kubernetes/helm.rs"]
+mod helm;
+#[path = "kubernetes/informer.rs"]
+mod informer;
+#[path = "store/kube_apiserver.rs"]
+mod kube_apiserver;
+#[path = "kubernetes/kube_rs.rs"]
+mod kube_rs;
+#[path = "kubernetes/kubectl.rs"]
+mod kubectl;
+#[path = "store/locks.rs"]
+mod locks;
+#[path = "operations/members.rs"]
+mod members;
+#[path = "operations/observe.rs"]
+mod observe;
+#[path = "operations/page.rs"]
+mod page;
+#[path = "store/recipes.rs"]
+mod recipes;
+#[path = "operations/relocation.rs"]
+mod relocation;
+#[path = "kubernetes/request_size.rs"]
+mod request_size;
+#[path = "operations/retries.rs"]
+mod retries;
+#[path = "operations/rotation.rs"]
+mod rotation;
+#[path = "operations/service.rs"]
+mod service;
+#[path = "operations/snapshot.rs"]
+mod snapshot;
+#[path = "kubernetes/tokens.rs"]
+mod tokens;
+#[path = "operations/traces.rs"]
+mod traces;
+#[path = "operations/trust.rs"]
+mod trust;
+#[path = "operations/upgrade.rs"]
+mod upgrade;

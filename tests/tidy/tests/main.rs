@@ -1,0 +1,8 @@
+//! The tree's own rules.
+
+mod docs;
+mod features;
+mod imports;
+mod layers;
+mod tree;
+mod typed_access;
