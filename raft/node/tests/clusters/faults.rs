@@ -7,10 +7,11 @@ use raft_node::Timing;
 use raft_state::store::{ReadLevel, Store};
 
 use crate::cluster::{Cluster, TIMEOUT, create, sees, wait_for};
+use crate::durations::{SEVERAL_ELECTIONS, start_steady};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_back_from_a_partition_causes_no_election() {
-    let cluster = Cluster::start(3).await;
+    let cluster = start_steady().await;
     let leader = cluster.leader().await;
     let outsider = cluster.follower().await;
     let before = cluster.node(leader).status().borrow().term;
@@ -19,8 +20,7 @@ async fn a_member_back_from_a_partition_causes_no_election() {
     }
     let mut status = cluster.node(outsider).status();
     status.wait_for(|s| !s.ready).await.expect("a status");
-    // Many election timeouts long.
-    let until = Instant::now() + Duration::from_secs(2);
+    let until = Instant::now() + SEVERAL_ELECTIONS;
     while Instant::now() < until {
         cluster.create_one(leader).await;
     }
@@ -84,7 +84,7 @@ async fn a_follower_of_a_leader_without_a_quorum_is_not_ready() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn masters_wait_when_all_disks_stall() {
-    let cluster = Cluster::start(3).await;
+    let cluster = start_steady().await;
     cluster.settle().await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
@@ -172,7 +172,7 @@ async fn a_leader_whose_disk_hangs_hands_over() {
 /// As when another process keeps a disk busy that all members share: another leader would not do better.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_disks_of_all_members_cause_no_election() {
-    let cluster = Cluster::start(3).await;
+    let cluster = start_steady().await;
     let leader = cluster.leader().await;
     let term = cluster.node(leader).status().borrow().term;
     for (id, write_ms) in [(leader, 300), (leader % 3 + 1, 500), ((leader + 1) % 3 + 1, 700)] {
@@ -369,7 +369,7 @@ async fn a_leader_that_loses_its_quorum_again_and_again_hands_over_to_the_other_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn load_causes_no_election() {
-    let cluster = Cluster::start(3).await;
+    let cluster = start_steady().await;
     let leader = cluster.leader().await;
     let term = cluster.node(leader).status().borrow().term;
     let until = Instant::now() + Duration::from_secs(3);

@@ -10,6 +10,7 @@ use raft_state::{Action, Command, Expect, ObjectCommand, Outcome};
 use rand::distr::{Alphanumeric, SampleString};
 
 use crate::cluster::{Cluster, Exits, TIMEOUT, create, create_command, key, sees, wait_for};
+use crate::durations::assert_within;
 
 /// Three members that may end their process without failing the test.
 async fn start_with_exits() -> (Cluster, Exits) {
@@ -67,7 +68,7 @@ async fn a_diverged_member_is_fenced_within_a_second_and_rebuilt() {
         let after = at.elapsed();
         eprintln!("divergence of the {} found after {after:?}", if leads { "leader" } else { "follower" });
         assert!(who == victim && why.contains("that of a majority"), "{who}: {why}");
-        assert!(after < Duration::from_secs(1), "found after {after:?}");
+        assert_within(after, Duration::from_secs(1));
         cluster.kill(victim).await;
         let again = cluster.start_one(victim).await;
         assert_eq!(again.id(), 4, "it rejoins under a new id");
@@ -250,7 +251,7 @@ async fn a_disk_that_stalls_for_ten_seconds_only_changes_the_leader() {
     }
     assert_ne!(cluster.leader().await, old);
     eprintln!("the slowest write took {slowest:?}");
-    assert!(slowest < Duration::from_secs(5), "{slowest:?}");
+    assert_within(slowest, Duration::from_secs(5));
     cluster.faults.heal();
     let revision = cluster.node(other).snapshot().revision();
     let read = cluster.node(old).read(ReadLevel::AtLeast(revision), Instant::now() + TIMEOUT).await;

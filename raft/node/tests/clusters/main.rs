@@ -5,6 +5,7 @@
 mod admission;
 mod cluster;
 mod damage;
+mod durations;
 mod faults;
 mod health;
 mod leases;

@@ -10,6 +10,7 @@ use raft_state::store::{Interruption, ProposeError, ReadError, ReadLevel, Reject
 use raft_state::{Command, Outcome};
 
 use crate::cluster::{Cluster, TIMEOUT, create, create_command, key, sees};
+use crate::durations::assert_within;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_member_leads_at_once() {
@@ -19,7 +20,7 @@ async fn one_member_leads_at_once() {
     assert_eq!(cluster.leader().await, 1);
     cluster.create_one(1).await;
     eprintln!("from nothing to the first write: {:?}", started.elapsed());
-    assert!(started.elapsed() < Duration::from_secs(3));
+    assert_within(started.elapsed(), Duration::from_secs(3));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -121,7 +122,8 @@ async fn without_a_quorum_a_call_ends_at_its_deadline() {
     let read = node.read(ReadLevel::Linearizable, Instant::now() + patience).await;
     assert!(matches!(read, Err(ReadError::DeadlineExceeded { .. })), "{read:?}");
     let took = started.elapsed();
-    assert!(took >= patience * 2 && took < patience * 2 + Duration::from_millis(300), "{took:?}");
+    assert!(took >= patience * 2, "{took:?}");
+    assert_within(took, patience * 2 + Duration::from_millis(300));
     // What is merely fresh enough is still served.
     let local = node.read(ReadLevel::AtLeast(1), Instant::now() + patience).await;
     assert!(local.is_ok(), "{local:?}");
@@ -202,7 +204,7 @@ async fn no_write_fails_at_the_survivors_of_a_killed_leader() {
         for name in &names {
             assert_eq!(snapshot.get(&key(name)).expect("an acknowledged write").version, 1);
         }
-        assert!(written < Duration::from_secs(3), "{written:?}");
+        assert_within(written, Duration::from_secs(3));
         dying.await.expect("a death");
         cluster.start_one(leader).await;
         wait_ready(&cluster, leader).await;
@@ -266,7 +268,7 @@ async fn a_leader_hands_over_before_it_stops() {
     let (names, longest, failures) = load.stop().await;
     eprintln!("{} writes, the longest took {longest:?}", names.len());
     assert_eq!(failures, 0);
-    assert!(longest < Duration::from_secs(2), "{longest:?}");
+    assert_within(longest, Duration::from_secs(2));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
