@@ -83,6 +83,19 @@ class Restore(DatabaseCase):
         self.on("m1", f"{trireme} install --restore s3://backups/shop")
         self.check_rows()
 
+    def test_a_lost_machine_returns_with_its_database(self) -> None:
+        """`./x test --all` runs this one, so it limits no duration."""
+        self.power_on("m1")
+        self.install_database()
+        # Only the backup may bring the database back.
+        self.on("m1", "rm /etc/trireme/manifests/db.yaml")
+        self.wait_for_backup("m1")
+
+        self.replace_machine()
+        self.on("new", f"trireme install --restore {BACKUPS} --recovery-key recovery.key {self.machines.install_flags}")
+        self.passes("new", "kubectl exec db -- redis-cli ping | grep PONG")
+        self.check_rows("new")
+
     def test_a_master_with_pods_is_restored_and_gets_more_masters(self) -> None:
         self.power_on("m1", "m2", "m3")
         self.install_database()
