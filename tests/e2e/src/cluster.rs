@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -31,14 +32,33 @@ struct Start<'a> {
     variables: &'a [(&'a str, &'a str)],
 }
 
-/// The binary under test: `TRIREME_BIN`, or what `./x` built.
+/// The binary under test: `TRIREME_BIN`, or the release build. Under plain `cargo test`, the first call brings that up to date.
 pub fn binary() -> PathBuf {
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
     if let Ok(path) = std::env::var("TRIREME_BIN") {
         return path.into();
     }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("tests/e2e lies two folders down");
+    if let Some(cargo) = std::env::var_os("CARGO") {
+        return BUILT.get_or_init(|| build_release(Command::new(cargo).current_dir(root))).clone();
+    }
     let target = std::env::var("CARGO_TARGET_DIR").map_or_else(|_| root.join("target"), PathBuf::from);
     target.join("release/trireme")
+}
+
+fn build_release(cargo: &mut Command) -> PathBuf {
+    // Cargo sets these for a test. Build scripts that watch them would run again, and all crates above would be compiled.
+    for (name, _) in std::env::vars_os() {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            cargo.env_remove(name);
+        }
+    }
+    cargo.args(["build", "--locked", "--release", "-p", "trireme", "--message-format=json-render-diagnostics"]);
+    let output = cargo.stderr(Stdio::inherit()).output().expect("cargo runs");
+    assert!(output.status.success(), "the binary under test does not compile");
+
+    let mut messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>().map_while(Result::ok);
+    messages.find_map(|message| message["executable"].as_str().map(PathBuf::from)).expect("cargo names the binary")
 }
 
 impl Cluster {

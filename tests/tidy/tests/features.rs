@@ -6,7 +6,8 @@ use std::process::Command;
 fn the_product_is_built_without_features_of_tests() {
     let output = Command::new(env!("CARGO"))
         .args(["tree", "--offline", "--locked", "--prefix", "none", "--format", "{p}|{f}"])
-        .args(["-p", "trireme", "--edges", "normal"])
+        // The default members, which plain `cargo build` builds.
+        .args(["--edges", "normal"])
         .current_dir(tests_tidy::root())
         .output()
         .expect("cargo runs");
