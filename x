@@ -1,15 +1,22 @@
 #!/usr/bin/env bash
 # The one script: everything that a person or CI does with this tree. `./x help` lists it.
 set -euo pipefail
+if [ "$(uname -s)" != Linux ]; then
+  echo "trireme: Trireme runs only on Linux. Use containers on this machine: docker compose up -d (docs/start/compose.md)" >&2
+  exit 1
+fi
 caller=$PWD
+[ -z "${CARGO_TARGET_DIR:-}" ] || CARGO_TARGET_DIR=$(realpath -ms "$CARGO_TARGET_DIR")
+[ -z "${TRIREME_BIN:-}" ] || TRIREME_BIN=$(realpath -ms "$TRIREME_BIN")
 cd "$(dirname "$0")"
 here=$PWD
-binary=target/release/trireme
+target=${CARGO_TARGET_DIR:-$here/target}
+binary=$target/release/trireme
 # A copy of the dev profile's binary, from `up --dev` until the next `up` without it. Tests leave one with planted bugs in target/debug.
-dev_binary=target/dev/trireme
+dev_binary=$target/dev/trireme
 # containerd, runc and nft for `up --containers`, where the machine has none of its own.
 node_tools=${XDG_CACHE_HOME:-$HOME/.cache}/trireme/node-tools
-PATH=$node_tools/bin:$PATH
+[[ :$PATH: = *":$node_tools/bin:"* ]] || PATH=$node_tools/bin:$PATH
 # Python leaves no compiled files in the tree.
 export PYTHONDONTWRITEBYTECODE=1
 
@@ -20,7 +27,7 @@ has() { command -v "$1" >/dev/null 2>&1; }
 # ---------------------------------------------------------------- what a bare machine lacks
 
 apt() {
-  has apt-get || die "this machine has no apt-get; please install: $*"
+  has apt-get || die "this machine has no apt-get; please install what Debian calls: $*"
   local sudo=()
   if [ "$(id -u)" != 0 ]; then
     has sudo || die "please install as root: apt-get install $*"
@@ -42,7 +49,7 @@ apt() {
 # libclang itself, as clang-sys looks for it: libclang-cpp.so, which other packages bring, is another library.
 libclang() {
   local folder name
-  for folder in '/usr/lib/llvm-*/lib' '/usr/lib/*' '/usr/lib' '/usr/local/lib'; do
+  for folder in '/usr/lib/llvm-*/lib' '/usr/lib/*' '/usr/lib' '/usr/lib64' '/usr/lib64/llvm*/lib*' '/usr/local/lib'; do
     for name in 'libclang.so*' 'libclang-[0-9]*.so*'; do compgen -G "$folder/$name"; done
   done
 }
@@ -61,8 +68,12 @@ ensure_toolchain() {
   local missing=()
   has g++ || missing+=(g++)
   has make || missing+=(make)
-  [ -f /etc/ssl/certs/ca-certificates.crt ] || missing+=(ca-certificates)
+  [ -f /etc/ssl/certs/ca-certificates.crt ] || [ -d /etc/pki/ca-trust/extracted ] || missing+=(ca-certificates)
   [ -n "${LIBCLANG_PATH:-}" ] || [ -n "$(libclang | head -n 1)" ] || missing+=(libclang-dev)
+  if [ ${#missing[@]} != 0 ] && has dnf && ! has apt-get; then
+    missing=("${missing[@]/g++/gcc-c++}")
+    die "please install as root: dnf install ${missing[*]/libclang-dev/clang-devel}"
+  fi
   [ ${#missing[@]} = 0 ] || apt "${missing[@]}"
   if ! rust_is_new_enough; then
     if has rustup; then
@@ -70,7 +81,12 @@ ensure_toolchain() {
       export RUSTUP_TOOLCHAIN=$rust_version
       rustup toolchain list | grep -qF "$rust_version-" ||
         rustup toolchain install "$rust_version" --no-self-update --profile minimal -c rustfmt -c clippy >&2
-    else apt rustc-web cargo-web; fi
+    elif grep -qsx ID=debian /etc/os-release; then apt rustc-web cargo-web
+    else
+      # Ubuntu's packages of later versions, such as cargo-1.95, are not on PATH.
+      local packaged
+      packaged=$(compgen -G '/usr/lib/rust-*/bin' | sort -V | tail -n 1) && PATH=$packaged:$PATH
+    fi
     rust_is_new_enough || die "Rust $rust_version or newer is needed: see https://rustup.rs"
   fi
 }
@@ -120,13 +136,20 @@ compile() {
 
 build() { compile --release -p trireme; }
 
+# Exports the binary under test: the caller's, or else the release build of this tree.
+choose_binary() {
+  [ -n "${TRIREME_BIN:-}" ] || build
+  export TRIREME_BIN=${TRIREME_BIN:-$binary}
+  [ -x "$TRIREME_BIN" ] || die "TRIREME_BIN is not a program: $TRIREME_BIN"
+}
+
 # A cluster that runs an older build is stopped, so that `up` starts it again with this one. Its data stay.
 build_dev() {
   compile -p trireme
   binary=$dev_binary
-  [ target/debug/trireme -ef "$binary" ] && return
+  [ "$target/debug/trireme" -ef "$binary" ] && return
   mkdir -p "${binary%/*}"
-  ln -f target/debug/trireme "$binary"
+  ln -f "$target/debug/trireme" "$binary"
   local directory=()
   while [ $# -gt 0 ]; do
     case $1 in --dir) directory=("${@:1:2}") ;; --dir=*) directory=("$1") ;; esac
@@ -137,7 +160,9 @@ build_dev() {
 
 # Programs of tests are not optimised.
 wrap_rustc() {
-  export TRIREME_OUTER_WRAPPER=${RUSTC_WRAPPER:-} RUSTC_WRAPPER=$here/tests/rustc-wrapper.sh
+  # An outer ./x has done this, and the wrapper must not call itself.
+  [ "${RUSTC_WRAPPER:-}" -ef tests/rustc-wrapper.sh ] ||
+    export TRIREME_OUTER_WRAPPER=${RUSTC_WRAPPER:-} RUSTC_WRAPPER=$here/tests/rustc-wrapper.sh
   # Futures that are not optimised need more stack.
   export RUST_MIN_STACK=$((16 << 20))
 }
@@ -198,6 +223,9 @@ cmd_release() { ## release [x86_64] [aarch64]: static binaries, Debian packages,
     rustup toolchain install "$release_rust" --no-self-update --profile minimal >&2
     export RUSTUP_TOOLCHAIN=$release_rust
   fi
+  # The scripts in deploy expect the build here.
+  export CARGO_TARGET_DIR=$here/target
+  binary=$CARGO_TARGET_DIR/release/trireme
   ensure_packages python3:python3 readelf:binutils dpkg-deb:dpkg
   rm -rf "$out"
   mkdir -p "$out"
@@ -227,7 +255,7 @@ cmd_vendor() { ## vendor [DIRECTORY]: `cargo vendor`, with RocksDB's sources: al
 
 # One build serves all tests: a planted bug sleeps unless a variable names it.
 tested=(--workspace --features "trireme/planted-bugs,tests-sim/planted-bugs")
-hunt_planted=(env "TRIREME_BIN=$here/target/debug/trireme" target/debug/chaos --planted)
+hunt_planted=(env "TRIREME_BIN=$target/debug/trireme" "$target/debug/chaos" --planted)
 
 # What tests need from the distribution: a program or a file, and its package. tests/suite/tools.py brings the rest.
 python_packages=(python3:python3 '/usr/lib/python3*/ensurepip:python3-venv')
@@ -240,11 +268,27 @@ test_packages=(
   nft:nftables '/usr/lib/*/faketime/libfaketimeMT.so.1:faketime'
 )
 
-# Installs the packages of those rows whose program or file is missing.
+# Prints the packages of those rows whose program or file is missing.
+missing_packages() {
+  local row
+  for row; do has "${row%:*}" || compgen -G "${row%:*}" >/dev/null || echo "${row#*:}"; done
+}
+
 ensure_packages() {
-  local row missing=()
-  for row; do has "${row%:*}" || compgen -G "${row%:*}" >/dev/null || missing+=("${row#*:}"); done
+  local missing
+  mapfile -t missing < <(missing_packages "$@")
   [ ${#missing[@]} = 0 ] || apt "${missing[@]}"
+}
+
+confirm_installs() {
+  local missing answer tools=${XDG_CACHE_HOME:-$HOME/.cache}/trireme/test-tools
+  mapfile -t missing < <(missing_packages "${test_packages[@]}")
+  [ ${#missing[@]} = 0 ] || say "these tests install with apt-get, as root: ${missing[*]}"
+  say "these tests keep kubectl, etcd, helm and the other programs of tests/suite/tools.py in $tools, and use Docker if it runs"
+  if [ -t 0 ] && [ "${CI:-}" != true ] && { [ ${#missing[@]} != 0 ] || [ ! -d "$tools" ]; }; then
+    read -r -p "Continue? [y/N] " answer
+    [[ $answer = [yY]* ]] || die "nothing was installed; ./x test needs none of this"
+  fi
 }
 
 test_tools() {
@@ -262,79 +306,101 @@ export_tools() {
 # A step that fails is recorded, and the next one runs.
 step() { tests/suite/suite.py step "$@"; }
 
-cmd_test() { ## test [--quick] [arguments of cargo test]: the whole test suite, or with --quick the tests without clusters and sweeps; with CI=true a skip is a failure
+cmd_test() { ## test [--quick] [arguments of cargo test] | test --all: the tests that need only what `up` needs; --quick leaves out clusters and sweeps; --all adds those that need root or other programs, and installs the programs
+  if [ "${1:-}" = --all ]; then
+    [ $# = 1 ] || die "--all takes no arguments; select tests with ./x cargo test -p CRATE NAME"
+    confirm_installs
+  fi
   ensure_toolchain
   # The same cases in every run. `./x nightly` tries others.
   export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
-  if [ "${1:-}" = --quick ]; then test_quick "${@:2}"; return; fi
+  results=$(mktemp -d) idle=
+  trap 'rm -rf "$results"; [ -z "$idle" ] || kill -- "-$idle" 2>/dev/null || true' EXIT
+  case ${1:-} in
+    --all) test_all ;;
+    --quick) test_groups quick "${@:2}" ;;
+    *) choose_binary; test_groups quick,first "$@" ;;
+  esac
+}
+
+# A runner selects the tests: selecting packages would change the features of dependencies, and compile them again.
+cargo_test=(cargo test --locked "${tested[@]}" --config "target.'cfg(unix)'.runner=['$here/tests/suite/groups.sh']")
+
+# Runs these groups of tests/suite/groups.sh. It does without Python, as `./x up` does.
+test_groups() {
+  local groups=$1 code=0
+  shift
+  wrap_rustc
+  compile "${tested[@]}" --bins --tests
+  [[ " $* " = *' --no-fail-fast '* ]] || set -- --no-fail-fast "$@"
+  touch "$results"/{skips,list}
+  TRIREME_TEST_GROUPS=$groups TRIREME_TEST_LIST=$results/list TRIREME_TEST_RESULTS=${TRIREME_TEST_RESULTS:-$results/skips} \
+    "${cargo_test[@]}" "$@" || code=$?
+
+  sed 's/^skipped/SKIPPED/; s/\t/: /g' "$results/skips"
+  [ "$code" = 0 ] || die "tests failed: see above"
+  [ -s "$results/list" ] || die "no test of this tier matches; ./x cargo test -p CRATE NAME runs any test"
+  say "none of $(wc -l <"$results/list") tests failed"
+}
+
+test_all() {
   # Downloads leave the processors to the build.
   (test_tools "${test_packages[@]}"; export_tools --suite) &
-  build
+  choose_binary
   wait $!
   test_tools "${test_packages[@]}"
   export_tools --suite
   wrap_rustc
-  results=$(mktemp -d) idle=
-  trap 'rm -rf "$results"; [ -z "$idle" ] || kill -- "-$idle" 2>/dev/null || true' EXIT
   export TRIREME_TEST_RESULTS=$results/all
   touch "$results"/{all,idle}
+  # Cargo replaces this file while the nodes run it.
+  if [ "$TRIREME_BIN" -ef "$target/debug/trireme" ]; then
+    install -D "$TRIREME_BIN" "$target/tested/trireme"
+    TRIREME_BIN=$target/tested/trireme
+  fi
 
-  # The tests on nodes need only the product, and mostly wait. The other tests are compiled meanwhile.
+  # These need only the product, and mostly wait. The other tests are compiled meanwhile.
   env "${progress[@]}" tests/suite/idle.sh cargo build --locked "${tested[@]}" --bins --tests > >(show_progress) 2>&1 &
   idle=$!
-  # Who gives arguments wants the tests of crates first.
-  [ $# != 0 ] || test_nodes
+  step "real containers and their network, on two nodes" tests/machines/main.py test
+  step "a restore on an installed machine" tests/machines/main.py lifecycle test_a_lost_machine_returns_with_its_database
+  step "the tests of the suite's own scripts" tests/suite/unittests.py tests/suite
+  wait "$idle"
+
+  TRIREME_TEST_RESULTS=$results/idle tests/suite/idle.sh bash -c "$(declare -p cargo_test results; declare -f step idle_steps); idle_steps" \
+    >"$results/output" 2>&1 &
+  idle=$!
+  step "./x test" ./x test
+  step "the other tests of crates" env TRIREME_TEST_GROUPS=second "TRIREME_TEST_LIST=$results/second" "${cargo_test[@]}" --tests --no-fail-fast
+  touch "$results/second"
+  if [ "$TRIREME_BIN" -ef "$binary" ]; then
+    step "the instructions of a create, stage by stage" "$target/debug/tests-bench" instructions
+  else
+    printf 'skipped\tinstructions\tTRIREME_BIN is not the binary of ./x build\n' >>"$TRIREME_TEST_RESULTS"
+  fi
+  step "ten power failures of a whole cluster under load" "$target/debug/tests-bench" crash --crashes 10
+  step "planted bugs in the black box" "${hunt_planted[@]}" --sample
   wait "$idle"
   idle=
-  if [ $# = 0 ]; then
-    TRIREME_TEST_RESULTS=$results/idle tests/suite/idle.sh bash -c "$(declare -p tested sweeps; declare -f step idle_steps); idle_steps" \
-      >"$results/output" 2>&1 &
-    idle=$!
-    set -- -- "${sweeps[@]/#/--skip=}"
-  fi
-  [[ " $* " = *' --no-fail-fast '* ]] || set -- --no-fail-fast "$@"
+  cat "$results/output"
+  cat "$results/idle" >>"$TRIREME_TEST_RESULTS"
 
-  step "the tests of all crates" cargo test --locked "${tested[@]}" "$@"
-  step "the tests of the suite's own scripts" tests/suite/unittests.py tests/suite
-  step "the instructions of a create, stage by stage" target/debug/tests-bench instructions
-  step "ten power failures of a whole cluster under load" target/debug/tests-bench crash --crashes 10 --check
-  [ -n "$idle" ] || test_nodes
-  step "planted bugs in the black box" "${hunt_planted[@]}" --sample
-  if [ -n "$idle" ]; then
-    wait "$idle"
-    idle=
-    cat "$results/output"
-    cat "$results/idle" >>"$TRIREME_TEST_RESULTS"
-  fi
-  # Last and alone: it limits the time of each request, and its masters fill two cores.
-  step "half a minute of faults on three masters, and half a minute on five" target/debug/chaos --sample --minutes 1 --seed 1
+  # Last and alone: its masters fill two cores.
+  step "half a minute of faults on three masters, and half a minute on five" "$target/debug/chaos" --sample --minutes 1 --seed 1
   tests/suite/suite.py report
 }
 
-# A runner selects the tests: selecting packages would change the features of dependencies, and compile them again.
-test_quick() {
-  ensure_packages python3:python3
-  wrap_rustc
-  compile "${tested[@]}" --bins --tests
-  TRIREME_TEST_RESULTS=$(mktemp)
-  export TRIREME_TEST_RESULTS
-  trap 'rm -f "$TRIREME_TEST_RESULTS"' EXIT
-  step "the quick tests" cargo test --locked "${tested[@]}" --tests --config "target.$(rustc --print host-tuple).runner=['$here/tests/suite/quick.sh']" "$@"
-  tests/suite/suite.py report
-}
-
-test_nodes() { step "real containers and their network, on two nodes" tests/machines/main.py test; }
-
-# These count seeds and not seconds, so they can run while the other tests wait for their clusters.
-sweeps=(model_world find_their_planted_bugs)
-
-# One after the other: the second may hold cargo's lock for long, and by then the other tests have begun.
 idle_steps() {
-  step "the simulator's sweeps" cargo test --locked "${tested[@]}" --no-fail-fast --test model --test planted -- "${sweeps[@]}"
-  [ -z "${TRIREME_TEST_BESIDE:-}" ] || step "$TRIREME_TEST_BESIDE" sh -c "$TRIREME_TEST_BESIDE"
+  step "the simulator's sweeps" env TRIREME_TEST_GROUPS=idle "${cargo_test[@]}" --tests --no-fail-fast
+  [ -n "${TRIREME_TEST_BESIDE:-}" ] || return 0
+  # This command may hold cargo's lock for long, so it waits until the last `cargo test` has released it.
+  until [ -e "$results/second" ]; do sleep 1; done
+  step "$TRIREME_TEST_BESIDE" sh -c "$TRIREME_TEST_BESIDE"
 }
 
-cmd_nightly() { ## nightly [--seed S] [suite] [sim] [sweep] [chaos]: hours of tests with a fresh seed, and those whose programs must be compiled; needs root and Go
+nightly_parts=(suite durations model sim sweep fuzz chaos lifecycle migrate vm conformance compare etcd clients charts rig bench soak)
+
+cmd_nightly() { ## nightly [--seed S] [PART…]: hours of all other tests, with a fresh seed; CONTRIBUTING.md lists the parts; needs root and Go
   local seed part failed=()
   seed=$((RANDOM << 15 | RANDOM))
   if [ "${1:-}" = --seed ]; then
@@ -342,10 +408,11 @@ cmd_nightly() { ## nightly [--seed S] [suite] [sim] [sweep] [chaos]: hours of te
     seed=$2
     shift 2
   fi
-  [ $# -gt 0 ] || set -- suite sim sweep chaos
-  for part; do declare -F "nightly_$part" >/dev/null || die "no such part: $part"; done
+  [ $# -gt 0 ] || set -- "${nightly_parts[@]}"
+  for part; do declare -F "nightly_$part" >/dev/null || die "no such part: $part; there are: ${nightly_parts[*]}"; done
   say "to repeat this run: ./x nightly --seed $seed $*"
-  for part; do "nightly_$part"; done
+  # Each part has a process of its own, so that what it exports does not reach the next.
+  if [ $# = 1 ]; then "nightly_$1"; else for part; do attempt ./x nightly --seed "$seed" "$part"; done; fi
   for part in "${failed[@]}"; do say "FAILED with seed $seed: $part"; done
   [ ${#failed[@]} = 0 ]
 }
@@ -357,8 +424,19 @@ nightly_suite() {
   export TRIREME_BUILD_RELEASES=1
   test_tools "${test_packages[@]}"
   export_tools --peers etcd etcdctl etcdutl
-  attempt env TRIREME_TEST_{LONG,GO,CLIENTS}=1 {PROPTEST_RNG,TRIREME_DAMAGE}_SEED="$seed" TRIREME_UNDO_SEEDS="$seed..$((seed + 20))" ./x test
+  attempt env TRIREME_TEST_{LONG,GO,CLIENTS}=1 {PROPTEST_RNG,TRIREME_DAMAGE}_SEED="$seed" TRIREME_UNDO_SEEDS="$seed..$((seed + 20))" ./x test --all
 }
+
+# Limits on time need a quiet machine, so one test runs at a time.
+nightly_durations() {
+  attempt env TRIREME_TEST_DURATIONS=1 ./x cargo test --locked -p raft-node --test clusters -- --test-threads=1
+  attempt ./x bench crash --crashes 10 --check
+  attempt ./x bench failover --check
+  prepare_comparison
+  attempt env TRIREME_CHECK_PERF=1 ./x cargo test --locked -p tests-e2e etcdctl_check_perf
+}
+
+nightly_model() { attempt env TRIREME_TEST_LONG=1 ./x cargo test --locked -p raft-admission; }
 
 nightly_sim() {
   local script
@@ -378,6 +456,61 @@ nightly_chaos() {
   attempt ./x planted
 }
 
+nightly_fuzz() {
+  local file
+  for file in tests/fuzz/src/targets/*.rs; do
+    [[ $file = */mod.rs ]] || attempt ./x fuzz "$(basename "$file" .rs)" 300
+  done
+}
+
+nightly_lifecycle() { attempt env TRIREME_BUILD_RELEASES=1 ./x machines lifecycle; }
+
+nightly_migrate() {
+  attempt ./x machines migrate
+  attempt ./x machines migrate --control-planes 3
+}
+
+nightly_vm() { attempt ./x vm test; }
+
+nightly_conformance() {
+  test_tools "${node_packages[@]}"
+  attempt ./x machines conformance all --jobs 12
+}
+
+nightly_compare() {
+  prepare_comparison
+  attempt ./x kubediff --seed "$seed"
+  attempt ./x ctrldiff --seed "$seed"
+  attempt ./x machines compare --kubelet "$(cd tests/machines && python3 -c 'import stock_cluster; print(stock_cluster.program("kubelet"))')"
+}
+
+nightly_etcd() { attempt ./x etcd; }
+
+nightly_clients() {
+  ensure_packages '/usr/lib/postgresql/*/bin/postgres:postgresql'
+  attempt ./x clients
+}
+
+nightly_charts() {
+  [ -n "${TRIREME_CHARTS:-}" ] || { say "SKIPPED: charts: TRIREME_CHARTS names no directory of charts"; return; }
+  test_tools "${node_packages[@]}"
+  attempt ./x charts "$TRIREME_CHARTS"
+}
+
+nightly_rig() { attempt ./x rig rack zones limit regions home; }
+
+# tests/bench/tests runs the other benchmarks.
+nightly_bench() {
+  prepare_comparison
+  # A hosted runner's disk does not hold three stores of the default size.
+  attempt ./x bench figures -gigabytes 1
+  attempt ./x bench node
+  attempt ./x bench service
+  attempt ./x machines footprint
+}
+
+nightly_soak() { attempt ./x bench soak; }
+
 cmd_planted() { ## planted: bugs planted on purpose, and how long the black box takes to find each
   ensure_toolchain
   chaos_tools
@@ -391,7 +524,8 @@ cmd_verify() { ## verify: formatting, lints, the tree's own rules, licences; nev
   ensure_packages "${python_packages[@]}" shellcheck:shellcheck
   tests/suite/lint.py
   cargo clippy --locked --workspace --all-targets --quiet -- -D warnings
-  cargo test --locked --quiet -p tests-tidy
+  # As a step of `./x test --all`, which runs these itself.
+  [ -n "${TRIREME_TEST_RESULTS:-}" ] || cargo test --locked --quiet -p tests-tidy
   ensure_cargo_deny
   cargo deny --locked check --hide-inclusion-graph licenses bans sources
   # Advisories come from a database on the network, which a build machine may not reach.
@@ -408,10 +542,10 @@ cmd_fix() { ## fix: format, and apply what clippy can mend
 cmd_bench() { ## bench figures|soak|failover|crash|rolling|api|history|instructions|store|node|schedule|scale|service [options]: measure, peers side by side where they can be had
   case ${1:-} in figures) bench_figures "${@:2}" ;; soak) bench_figures "$@" ;; esac
   if [ "${1:-}" = service ]; then cmd_machines bench "${@:2}"; return; fi
-  if [ "${1:-}" = node ]; then build; exec tests/machines/node_bench.py "${@:2}"; fi
-  build
+  if [ "${1:-}" = node ]; then choose_binary; exec tests/machines/node_bench.py "${@:2}"; fi
+  choose_binary
   compile --release -p tests-bench
-  target/release/tests-bench "$@"
+  "$target/release/tests-bench" "$@"
 }
 
 bench_figures() {
@@ -447,18 +581,17 @@ cmd_clients() { ## clients [patroni] [apiserver] [counters] [planted] [compose]:
   has go || die "these tests need Go 1.26 or newer"
   prepare_comparison
   compile -p trireme -p jepsen --features trireme/planted-bugs
-  TRIREME_CHAOS=$here/target/debug/chaos exec tests/clients/main.py "$@"
+  TRIREME_CHAOS=$target/debug/chaos exec tests/clients/main.py "$@"
 }
 
 prepare_comparison() {
-  [ -n "${TRIREME_BIN:-}" ] || build
-  export TRIREME_BIN=${TRIREME_BIN:-$here/$binary}
+  choose_binary
   test_tools "${node_packages[@]}"
 }
 
 cmd_machines() { ## machines test|lifecycle|footprint|conformance|compare|migrate|up|in|kill|start|images|down: two real nodes in namespaces without a way out; needs root
   has python3 && has ip && has pgrep || apt python3 iproute2 procps
-  case ${1:-} in test | lifecycle | footprint | migrate | conformance | up | bench) build ;; esac
+  case ${1:-} in test | lifecycle | footprint | migrate | conformance | compare | up | bench) choose_binary ;; esac
   if [ "${1:-}" = test ]; then test_tools "${node_packages[@]}"; fi
   case ${1:-} in lifecycle | footprint | migrate) test_tools "${test_packages[@]}" ;; esac
   tests/machines/main.py "$@"
@@ -468,19 +601,19 @@ cmd_vm() { ## vm test [one_machine|three_machines|one_node|two_nodes]: the start
   [ "${1:-}" = test ] || die "usage: ./x vm test [one_machine|three_machines|one_node|two_nodes]"
   ensure_packages qemu-system-x86_64:qemu-system-x86 mmdebstrap:mmdebstrap ssh:openssh-client mke2fs:e2fsprogs
   test_tools "${node_packages[@]}" systemctl:systemd
-  build
+  choose_binary
   tests/machines/main.py vm "${@:2}"
 }
 
 cmd_sim() { ## sim [--shipped [--script NAME]] SEED | --seeds N | --seconds S [--from SEED]: worlds in a simulator, --shipped with the consensus that ships; one that fails is made small and shown
   # Only the dev profile has openraft's validation and debug assertions.
   compile -p tests-sim --bin sim
-  target/debug/sim "$@"
+  "$target/debug/sim" "$@"
 }
 
 cmd_sweep() { ## sweep [fields|requests|growth] [--seed S] [--one-in N] [--only TEXT]: wrong, extreme and large values in every field, parameter and header
   compile --release -p tests-sweep --bin sweep
-  target/release/sweep "$@"
+  "$target/release/sweep" "$@"
 }
 
 cmd_fuzz() { ## fuzz backups|bbolt|cel|cron|decoding|dns|grpc|json_path|patches|protobuf|quantities|query|rewrite|schemas|selectors|spdy|tokens [SECONDS]: a parser under libFuzzer, for a minute or so long
@@ -508,25 +641,25 @@ cmd_chaos() { ## chaos [nodes|release] [--lasting ROUNDS] [--minutes M] [--maste
   local line=" $* " directory=$here
   [[ $line != *" -- "* ]] || directory=$caller
   chaos_tools
-  if [ "${1:-}" = nodes ]; then build; exec tests/machines/node_faults.py "${@:2}"; fi
+  if [ "${1:-}" = nodes ]; then choose_binary; exec tests/machines/node_faults.py "${@:2}"; fi
   if [ "${1:-}" = release ] || [[ "${line%% -- *} " == *" --compose "* ]]; then
     [ "$1" != release ] || shift
-    build
+    choose_binary
     compile --release -p jepsen
     cd "$directory"
-    exec "$here/target/release/chaos" "$@"
+    exec "$target/release/chaos" "$@"
   fi
   # Only the dev profile has openraft's validation and debug assertions.
   compile -p trireme -p jepsen
   cd "$directory"
-  TRIREME_BIN=${TRIREME_BIN:-$here/target/debug/trireme} exec "$here/target/debug/chaos" "$@"
+  TRIREME_BIN=${TRIREME_BIN:-$target/debug/trireme} exec "$target/debug/chaos" "$@"
 }
 
 cmd_conformance() { ## conformance [all|api|workloads|nodes|network|beyond|FILE] [--dir D] [--kubeconfig F] [--jobs N] [--kill-leader SECONDS] [--results D]: Kubernetes' own tests against the cluster that is up
-  tests/conformance/run.sh "$@"; }
+  TRIREME_BIN=${TRIREME_BIN:-$binary} tests/conformance/run.sh "$@"; }
 
 cmd_charts() { ## charts FOLDER [PORT]: the Helm charts of PostgreSQL, Redis and Prometheus, from install to the death of a node
-  build; tests/charts/run.sh "$@"; }
+  choose_binary; tests/charts/run.sh "$@"; }
 
 cmd_image() { ## image [TAG]: the container images (trireme:dev, and trireme:dev-node with containerd), from scratch: no registry is asked
   has docker || apt docker.io docker-compose

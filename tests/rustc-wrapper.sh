@@ -5,7 +5,7 @@
 shopt -s extglob
 case " $* " in
   # These compute for longer than they compile.
-  *' --crate-name '@(format|linearizable_cross_check|rules)' '*) ;;
+  *' --crate-name '@(format|linearizable_cross_check|model_check|rules)' '*) ;;
   *' --test '*) set -- "$@" -C opt-level=0 -C debug-assertions=off -C debuginfo=0 -C strip=debuginfo ;;
 esac
 exec ${TRIREME_OUTER_WRAPPER:+"$TRIREME_OUTER_WRAPPER"} "$@"

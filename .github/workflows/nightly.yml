@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [suite, sim, sweep, chaos]
+        part: [suite, durations, model, sim, sweep, fuzz, chaos, lifecycle, migrate, vm, conformance, compare, etcd, clients, charts, rig, bench, soak]
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95.0-bookworm
@@ -32,6 +32,12 @@ jobs:
           path: ~/.cache/trireme
           key: nightly-${{ matrix.part }}-${{ hashFiles('raft/rocksdb/**', 'tests/suite/*.py', 'x') }}
           restore-keys: nightly-${{ matrix.part }}-
+      - if: matrix.part == 'charts' && vars.CHARTS_URL != ''
+        run: |
+          curl --fail --location "$CHARTS_URL" | tar -xz --one-top-level=/tmp/charts
+          echo TRIREME_CHARTS=/tmp/charts >>"$GITHUB_ENV"
+        env:
+          CHARTS_URL: ${{ vars.CHARTS_URL }}
       - run: ./x nightly ${SEED:+--seed "$SEED"} "$PART"
         env:
           SEED: ${{ inputs.seed }}
@@ -40,5 +46,11 @@ jobs:
         uses: actions/upload-artifact@v4
         with:
           name: histories-${{ matrix.part }}
-          path: target/chaos
+          path: |
+            target/chaos
+            target/conformance
+            target/etcd-tests
+            target/fuzz/*/crash-*
+            target/fuzz/*/oom-*
+            target/fuzz/*/timeout-*
           if-no-files-found: ignore

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the steps of `./x test`, and reports what passed, failed and was skipped."""
+"""Runs the steps of `./x test --all`, and reports what passed, failed and was skipped."""
 
 import argparse
 import fnmatch
@@ -56,7 +56,7 @@ def step(name: str, command: list[str]) -> None:
     for test, reason in re.findall(r"^test (.+?) \.\.\. (ignored.*)", output, re.MULTILINE):
         results.record("skipped", test, reason)
     # A program of tests that crashes prints no list of failures.
-    crashed = re.findall(r"process didn't exit successfully: `(\S+).*(\(signal: .*\))", output)
+    crashed = re.findall(r"process didn't exit successfully: `(?:\S+/groups\.sh )?([^\s`]+).*(\(signal: .*\))", output)
     for program, signal in crashed:
         results.record("failed", Path(program).name, f"{name} {signal}")
     # The checkers of chaos, each with its first anomaly.

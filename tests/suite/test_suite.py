@@ -71,6 +71,15 @@ class Report(unittest.TestCase):
             "FAILED: a step: exit code 101", "2 passed, 4 failed, 0 skipped",
         ]))
 
+    def test_each_test_runs_in_one_group(self) -> None:
+        (self.folder / "deps").mkdir()
+        shutil.copy(self.folder / "some-1f", self.folder / "deps/model-1f")
+        for package, own in [("api-json", "quick"), ("server-rule-planner", "first"), ("jepsen", "second"), ("tests-sim", "idle")]:
+            for groups in ("quick,first", "second", "idle"):
+                command = f"CARGO_PKG_NAME={package} TRIREME_TEST_GROUPS={groups} {HERE}/groups.sh ./deps/model-1f pass fail"
+                code, lines = self.report(command, ci=True)
+                self.assertEqual((code, lines[-1]), (int(own in groups), f"1 passed, {int(own in groups)} failed, 0 skipped"), command)
+
     def test_a_run_without_tests_is_red(self):
         self.assertEqual(self.report("./some-1f nothing", ci=False), (1, ["0 passed, 0 failed, 0 skipped"]))
 

@@ -19,8 +19,8 @@ from pathlib import Path
 TREE = Path(__file__).resolve().parents[2]
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "trireme" / "test-tools"
 RELEASED = TREE.parent / "shared" / "released"
-# The commits of earlier releases: two builds of 0.1.0, and 0.2.0.
-RELEASE_COMMITS = ["5b7db1c", "85543dd", "41ced11"]
+# The commits of earlier releases: two builds of 0.1.0, then 0.2.0 and 0.3.0.
+RELEASE_COMMITS = ["5b7db1c", "85543dd", "41ced11", "87779d9"]
 
 # Programs and their packages in conda-forge. Tests compare their output, so the versions are fixed and come first on PATH.
 CONDA = {
@@ -188,7 +188,7 @@ def add_to_path(install: Callable[[], Path], last: bool = False) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--peers", nargs="+", choices=GO, help="also compile these with Go, unless TRIREME_PEERS is set")
-    parser.add_argument("--suite", action="store_true", help="also what only `./x test` needs: etcd 3.7, an S3 server, `docker compose`")
+    parser.add_argument("--suite", action="store_true", help="also what only `./x test --all` needs: etcd 3.7, an S3 server, Compose")
     args = parser.parse_args()
     if shutil.which("micromamba"):
         for names, package in CONDA.items():

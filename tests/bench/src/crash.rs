@@ -21,7 +21,7 @@ pub struct Args {
     /// Writers on each master.
     #[arg(long, default_value_t = 4)]
     writers: usize,
-    /// Fail unless the targets hold (no write lost or duplicated, every restart serves within 3 s).
+    /// Also fail unless every restart serves within 3 s.
     #[arg(long)]
     check: bool,
 }
@@ -29,7 +29,7 @@ pub struct Args {
 /// Runs the benchmark and prints its table.
 ///
 /// # Errors
-/// When a restart does not serve, or with `--check` when a target is missed.
+/// When a restart does not serve, a write is lost or applied twice, or with `--check` when a target is missed.
 pub async fn run(args: Args) -> Result<()> {
     let cluster = Cluster::up(3, 0)?;
     let writes = WriteLog::default();
@@ -57,8 +57,9 @@ pub async fn run(args: Args) -> Result<()> {
             "acknowledged": comparisons[0].acknowledged, "lost": lost, "applied_twice": duplicated,
         })
     );
+    anyhow::ensure!(lost == 0 && duplicated == 0, "{lost} writes were lost, and {duplicated} applied twice");
     if args.check {
-        let kept = restart["longest"].as_f64() <= Some(3000.0) && lost == 0 && duplicated == 0;
+        let kept = restart["longest"].as_f64() <= Some(3000.0);
         anyhow::ensure!(kept, "a target of the crash benchmark is missed");
     }
     Ok(())

@@ -4,5 +4,6 @@ mod docs;
 mod features;
 mod imports;
 mod layers;
+mod tiers;
 mod tree;
 mod typed_access;

@@ -1,0 +1,54 @@
+#!/usr/bin/env bash
+# Cargo's runner for `./x test`. Every Rust test is in one group, and this runs those of a program that are in TRIREME_TEST_GROUPS.
+# It appends their names to the file TRIREME_TEST_LIST.
+#
+#   quick    ./x test --quick, and ./x test
+#   first    ./x test: clusters and sweeps that need no root, and no program but kubectl
+#   second   ./x test --all
+#   idle     ./x test --all, in the processor time that the other tests leave
+#   nightly  ./x nightly durations
+set -euo pipefail
+shopt -s extglob
+
+# Sets `group` for PACKAGE/PROGRAM/TEST. The first match counts.
+find_group() {
+  case $1 in
+    # They need root, Python or git.
+    raft-node/*_a_disk_that_is_really_full | server-kubelet/*::a_busy_mount_* | server-network/*/kernel::tests::* | \
+      server-rule-planner/*/the_real_kernel_* | trireme-local/*::the_ports_of_a_stopped_process_* | tests-tidy/*) group=second ;;
+    # They stage races of tens of milliseconds.
+    raft-node/*::@(a_quorum_that_is_late_once|survivors_of_a_killed_leader_do_not_stand)_*) group=nightly ;;
+
+    # Real masters: a rollout and a kill, gRPC, etcd's API, undo and restore.
+    tests-e2e/e2e/kubectl::deployment_scales_and_rolls_* | tests-e2e/e2e/grpc::grpc_api_serves_* | \
+      tests-e2e/*::trace_covers_a_put_through_etcds_api | tests-e2e/*::undo::a_deleted_namespace_comes_back_equal | \
+      tests-e2e/e2e/snapshot::backup_under_load_*) group=first ;;
+    tests-sim/real/real_worlds_have_no_findings | tests-sim/model/*_that_once_failed_*) group=first ;;
+    raft-admission/model_check/* | raft-node/clusters/* | raft-backup/format/* | raft-log/storage/damage::* | server-rule-planner/*)
+      group=first ;;
+
+    # They count seeds, not seconds.
+    tests-sim/@(model|planted)/*) group=idle ;;
+    @(tests-e2e|tests-bench|tests-sim|tests-sweep|jepsen)/*) group=second ;;
+    *) group=quick ;;
+  esac
+}
+
+# A documentation test has no harness.
+[[ $1 = */deps/* ]] || exec "$@"
+
+program=${1##*/}
+if [[ " $* " = *' --list '* ]]; then listed=$("$@"); else listed=$("$@" --list); fi
+selected=()
+while read -r line; do
+  [[ $line = *': test' ]] || continue
+  find_group "$CARGO_PKG_NAME/${program%-*}/${line%: test}"
+  [[ ,$TRIREME_TEST_GROUPS, != *,$group,* ]] || selected+=("${line%: test}")
+done <<<"$listed"
+[ ${#selected[@]} != 0 ] || exit 0
+printf '%s\n' "${selected[@]}" >>"${TRIREME_TEST_LIST:-/dev/null}"
+
+# Each of these tests has a cluster, and all share one disk.
+if [ "$CARGO_PKG_NAME" = tests-e2e ] && [ "$(nproc)" -gt 4 ]; then export RUST_TEST_THREADS=${RUST_TEST_THREADS:-4}; fi
+[[ " $* " = *' --exact '* ]] || set -- "$@" --exact
+exec "$@" "${selected[@]}"
