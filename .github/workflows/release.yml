@@ -31,9 +31,41 @@ jobs:
           name: dist
           path: target/dist
           if-no-files-found: error
+  # The published binary is compiled differently from the one that CI tests, and a compiler's bugs depend on that.
+  test-artifact:
+    needs: build
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95.0-bookworm
+      # Nodes need namespaces, and a /tmp that is not an overlay.
+      options: --privileged --init --volume /tmp
+    timeout-minutes: 360
+    env:
+      TRIREME_BIN: target/artifact/trireme
+      TRIREME_DIST: target/dist
+      TRIREME_BUILD_RELEASES: 1
+      TRIREME_TEST_CLIENTS: 1
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # Earlier releases are built from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - uses: actions/download-artifact@v5
+        with:
+          name: dist
+          path: target/dist
+      - name: Restore the modes, which an artifact does not keep
+        run: |
+          chmod +x target/dist/trireme-*-linux-amd64 target/dist/install.sh
+          install -D target/dist/trireme-*-linux-amd64 "$TRIREME_BIN"
+      - run: ./x test --all
+      - run: ./x machines lifecycle test_release test_upgrade
+      - run: ./x chaos release --minutes 10
   # Only this job can write, and it runs no code of the tree or its dependencies.
   publish:
-    needs: [test, build]
+    needs: [test, test-artifact]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -48,7 +80,9 @@ jobs:
         with:
           name: dist
           path: dist
-      - uses: actions/attest-build-provenance@v3
+      # A private repository needs GitHub Enterprise Cloud for this.
+      - if: ${{ !github.event.repository.private }}
+        uses: actions/attest-build-provenance@v3
         with:
           subject-path: dist/*
       - name: Publish the files with the changelog's section

@@ -22,3 +22,13 @@ runs:
         apt-get install --yes --no-install-recommends default-jdk-headless maven zstd
         # The runner's Docker engine cannot see this container's files. Without an engine, the tests start their own.
         echo DOCKER_HOST=unix:///run/no-engine.sock >>"$GITHUB_ENV"
+    # A cgroup of version 2 has either processes or children with limits, and nodes need the latter.
+    # runc starts later steps in the cgroup of process 1.
+    - shell: bash
+      run: |
+        cd /sys/fs/cgroup
+        [ -e cgroup.type ] || exit 0
+        mkdir -p job
+        mapfile -t processes <cgroup.procs
+        for process in "${processes[@]}"; do echo "$process" >job/cgroup.procs || [ ! -e "/proc/$process" ]; done
+        sed -E 's/[^ ]+/+&/g' cgroup.controllers >cgroup.subtree_control
