@@ -176,7 +176,7 @@ impl Content {
     pub fn read(&self) -> Result<Option<Vec<u8>>, Error> {
         if let Some(data) = &self.base64 {
             return STANDARD
-                .decode(data.trim())
+                .decode(data.trim().replace(['\r', '\n'], ""))
                 .map(Some)
                 .map_err(|reason| Error::Base64 { field: self.field, reason });
         }
