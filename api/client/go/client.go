@@ -1,4 +1,5 @@
-// Package client is a client of trireme.v1. It fails over between masters, applies each write once, and resumes watches.
+// Package client is a client of trireme.v1. It fails over between masters, applies each write once, resumes watches,
+// and holds locks. A call takes its timeout and its request id from its context, and a watch ends with its context.
 package client
 
 //go:generate ./generate.sh
@@ -10,7 +11,9 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"math/rand/v2"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -19,16 +22,19 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/encoding/gzip"
-	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 )
 
 const (
-	// The first attempt leaves a silent master after this. Each timeout doubles it, so that slow calls end too.
+	// The first attempt leaves a silent master after this. It doubles when all masters were silent, so that slow calls end too.
 	attemptLimit = 5 * time.Second
+	// The same for leases, which may last only 2 s, and for callers whose deadlines are shorter than an attempt.
+	silenceLimit = time.Second
+	// A call for a lease has time for this many attempts: two silent masters of five, an election, and a success.
+	leaseAttempts = 4
 	// The longest pause between attempts: about an election.
 	pauseMax = 300 * time.Millisecond
 	// The shortest interval that gRPC allows. Pings find a silent master under a watch.
@@ -40,24 +46,11 @@ const (
 // A master gives these before it looks up the id, so they say nothing about an earlier attempt.
 var inconclusive = []codes.Code{codes.Unauthenticated, codes.PermissionDenied, codes.Unimplemented, codes.Internal}
 
-// ErrClosed is the error of calls after Close.
-var ErrClosed = errors.New("the client is closed")
-
-// OutcomeUnknownError says that a write may have been applied. Unless RequestID is empty, send it again
-// WithRequestID to learn the outcome.
-type OutcomeUnknownError struct {
-	RequestID string
-	Err       error
-}
-
-func (e *OutcomeUnknownError) Error() string {
-	return "the write may have been applied: " + e.Err.Error()
-}
-func (e *OutcomeUnknownError) Unwrap() error { return e.Err }
+var leaseCalls = []string{"Store/GrantLease", "Store/RenewLease", "Store/RevokeLease"}
 
 type requestIDKey struct{}
 
-// WithRequestID gives a write this id in place of a random one.
+// WithRequestID gives a write this id in place of a random one. An id is printable ASCII.
 func WithRequestID(ctx context.Context, id string) context.Context {
 	return context.WithValue(ctx, requestIDKey{}, id)
 }
@@ -66,10 +59,11 @@ func WithRequestID(ctx context.Context, id string) context.Context {
 type Client struct {
 	config Config
 	tls    *tls.Config
+	proxy  *url.URL
 
 	mutex    sync.Mutex
 	master   int
-	conn     *grpc.ClientConn
+	conn     *connection
 	isClosed bool
 }
 
@@ -87,7 +81,7 @@ func New(config Config) (*Client, error) {
 	if len(config.Masters) == 0 {
 		return nil, errors.New("masters must not be empty")
 	}
-	security := &tls.Config{}
+	security := &tls.Config{ServerName: config.ServerName}
 	if len(config.CA) > 0 {
 		security.RootCAs = x509.NewCertPool()
 		if !security.RootCAs.AppendCertsFromPEM(config.CA) {
@@ -101,8 +95,15 @@ func New(config Config) (*Client, error) {
 		}
 		security.Certificates = []tls.Certificate{pair}
 	}
+	var proxy *url.URL
+	if config.ProxyURL != "" {
+		var err error
+		if proxy, err = url.Parse(config.ProxyURL); err != nil || proxy.Scheme != "http" {
+			return nil, errors.New("proxy-url must be a URL that begins with http://")
+		}
+	}
 	config.Timeout = cmp.Or(config.Timeout, time.Minute)
-	return &Client{config: config, tls: security, master: rand.N(len(config.Masters))}, nil
+	return &Client{config: config, tls: security, proxy: proxy, master: rand.N(len(config.Masters))}, nil
 }
 
 // Close ends all calls and watches.
@@ -117,7 +118,7 @@ func (c *Client) Close() error {
 }
 
 // prepare returns the connection in use, and the context with the bearer token.
-func (c *Client) prepare(ctx context.Context) (context.Context, *grpc.ClientConn, error) {
+func (c *Client) prepare(ctx context.Context) (context.Context, *connection, error) {
 	token := c.config.Token
 	if c.config.TokenFile != "" {
 		text, err := os.ReadFile(c.config.TokenFile)
@@ -136,24 +137,28 @@ func (c *Client) prepare(ctx context.Context) (context.Context, *grpc.ClientConn
 	}
 	var err error
 	if c.conn == nil {
-		c.conn, err = grpc.NewClient(c.config.Masters[c.master%len(c.config.Masters)],
-			grpc.WithTransportCredentials(credentials.NewTLS(c.tls)),
-			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: attemptLimit}),
-			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)))
+		c.conn, err = c.connect(c.config.Masters[c.master%len(c.config.Masters)])
 	}
 	return ctx, c.conn, err
 }
 
-// failOver leaves a connection, unless another call has, and pauses. Other calls on it are retried.
-func (c *Client) failOver(ctx context.Context, failed *grpc.ClientConn) {
+// failOver leaves a connection, unless another call has. Other calls on it are retried.
+func (c *Client) failOver(failed *connection) {
 	c.mutex.Lock()
-	if c.conn == failed && !errors.Is(ctx.Err(), context.Canceled) {
+	defer c.mutex.Unlock()
+	if c.conn == failed {
 		go failed.Close()
 		c.conn = nil
 		c.master++
 	}
-	c.mutex.Unlock()
-	pause(ctx)
+}
+
+// hasEnded reports whether a context has ended. gRPC can notice a deadline before the context's timer fires.
+func hasEnded(ctx context.Context) bool {
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 {
+		<-ctx.Done()
+	}
+	return ctx.Err() != nil
 }
 
 func pause(ctx context.Context) {
@@ -175,65 +180,122 @@ func isTransient(err error, trailer metadata.MD) bool {
 }
 
 func read[Response any](ctx context.Context, c *Client, method string, request any) (*Response, error) {
-	return call[Response](ctx, c, method, request, "")
+	return call[Response](ctx, c, &invocation{method: method, request: request})
 }
 
 func write[Response any](ctx context.Context, c *Client, method string, request any) (*Response, error) {
 	id, _ := ctx.Value(requestIDKey{}).(string)
-	return call[Response](ctx, c, method, request, cmp.Or(id, cryptorand.Text()))
+	if strings.ContainsFunc(id, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return nil, status.Error(codes.InvalidArgument, "a request id must be printable ASCII")
+	}
+	return call[Response](ctx, c, &invocation{
+		method: method, request: request, isWrite: true, id: cmp.Or(id, cryptorand.Text()), isIDOptional: id == "",
+	})
 }
 
-func call[Response any](ctx context.Context, c *Client, method string, request any, id string) (*Response, error) {
+// invocation is a call, and how far its attempts got.
+type invocation struct {
+	method       string
+	request      any
+	isWrite      bool
+	id           string
+	isIDOptional bool
+
+	wasSent      bool
+	mayBeApplied bool
+}
+
+func call[Response any](ctx context.Context, c *Client, in *invocation) (*Response, error) {
+	if hasEnded(ctx) {
+		return nil, contextError(ctx, nil)
+	}
+	response := new(Response)
+	switch err := c.invoke(ctx, in, response); {
+	case err == nil:
+		return response, nil
+	case in.mayBeApplied:
+		return nil, &OutcomeUnknownError{RequestID: in.id, Err: err}
+	case in.wasSent || err == ErrClosed || errors.Is(err, context.Canceled):
+		return nil, err
+	default:
+		return nil, fmt.Errorf("%w: %w", ErrNotSent, err)
+	}
+}
+
+// invoke makes attempts for as long as that is safe and there is time.
+func (c *Client) invoke(ctx context.Context, in *invocation, response any) error {
 	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
 	defer cancel()
-	isWrite := id != ""
-	mayBeApplied := false
-	giveUp := func(err error) (*Response, error) {
-		if mayBeApplied {
-			err = &OutcomeUnknownError{RequestID: id, Err: err}
-		}
-		return nil, err
+	limit := attemptLimit
+	if slices.Contains(leaseCalls, in.method) {
+		deadline, _ := ctx.Deadline()
+		// A deadline too short for any round trip says nothing about the master.
+		limit = max(pauseMax, min(silenceLimit, time.Until(deadline)/leaseAttempts))
 	}
-	for limit := attemptLimit; ; {
+	trust := trustCheck{masters: len(c.config.Masters)}
+
+	for timeouts := 0; ; {
 		attempt, conn, err := c.prepare(ctx)
 		if err != nil {
-			return giveUp(err)
+			return err
 		}
 		var trailer metadata.MD
-		options := []grpc.CallOption{grpc.Trailer(&trailer)}
-		if id != "" {
-			attempt = metadata.AppendToOutgoingContext(attempt, "idempotency-key", id)
+		// gRPC names the peer only if it has opened a stream to it.
+		var master peer.Peer
+		options := []grpc.CallOption{grpc.Trailer(&trailer), grpc.Peer(&master)}
+		if in.id != "" {
+			attempt = metadata.AppendToOutgoingContext(attempt, "idempotency-key", in.id)
 			// Masters of earlier releases would ignore the id, but they refuse gzip.
 			options = append(options, grpc.UseCompressor(gzip.Name))
 		}
+		begun := time.Now()
 		attempt, end := context.WithTimeout(attempt, limit)
-		response := new(Response)
-		err = conn.Invoke(attempt, "/trireme.v1."+method, request, response, options...)
+		err = conn.Invoke(attempt, "/trireme.v1."+in.method, in.request, response, options...)
 		end()
-		switch code := status.Code(err); {
-		case err == nil:
-			return response, nil
-		case code == codes.Unimplemented && id != "" && ctx.Value(requestIDKey{}) == nil && !mayBeApplied:
+
+		code := status.Code(err)
+		wasSent := master.Addr != nil
+		in.wasSent = in.wasSent || wasSent
+		if code == codes.Unimplemented && in.id != "" && in.isIDOptional && !in.mayBeApplied {
 			// The cluster has masters of an earlier release.
-			id = ""
+			in.id = ""
 			limit = c.config.Timeout
-		case isTransient(err, trailer):
-			mayBeApplied = mayBeApplied || isWrite && !slices.Contains(trailer["trireme-applied"], "no")
-			if code == codes.DeadlineExceeded {
+			continue
+		}
+		if !isTransient(err, trailer) {
+			conn.silentSince.Store(nil)
+			in.mayBeApplied = in.mayBeApplied && slices.Contains(inconclusive, code)
+			return err
+		}
+		in.mayBeApplied = in.mayBeApplied || in.isWrite && wasSent && !slices.Contains(trailer["trireme-applied"], "no")
+
+		switch {
+		case hasEnded(ctx):
+			// A caller's deadline counts against a master only if that answers no other call either.
+			if ctx.Err() == context.DeadlineExceeded && conn.noteSilence(begun) >= silenceLimit {
+				c.failOver(conn)
+			}
+		case code == codes.DeadlineExceeded && time.Since(begun) >= limit/2:
+			// This attempt has waited, so the next needs no pause.
+			c.failOver(conn)
+			if timeouts++; timeouts%len(c.config.Masters) == 0 {
 				limit = min(2*limit, c.config.Timeout)
 			}
-			if code == codes.ResourceExhausted {
-				pause(ctx)
-			} else {
-				c.failOver(ctx, conn)
-			}
-			if ctx.Err() != nil || id == "" && mayBeApplied {
-				return giveUp(err)
-			}
-		case slices.Contains(inconclusive, code):
-			return giveUp(err)
+		case code == codes.ResourceExhausted:
+			pause(ctx)
 		default:
-			return nil, err
+			c.failOver(conn)
+			pause(ctx)
+		}
+
+		if err := trust.record(conn, wasSent); err != nil {
+			return err
+		}
+		if hasEnded(ctx) {
+			return contextError(ctx, err)
+		}
+		if in.id == "" && in.mayBeApplied {
+			return err
 		}
 	}
 }

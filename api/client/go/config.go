@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,13 +27,17 @@ type Config struct {
 	Token, TokenFile string
 	// Timeout bounds a call with all its retries; a minute by default. Watches have none.
 	Timeout time.Duration
+	// ServerName is the name in the masters' certificates, if that is not their host.
+	ServerName string
+	// ProxyURL is an http:// proxy to connect through.
+	ProxyURL string
 }
 
-// FromEnvironment reads the first file of KUBECONFIG, else the pod's ServiceAccount, else ~/.kube/config.
+// FromEnvironment reads KUBECONFIG, else the pod's ServiceAccount, else ~/.kube/config.
 // TRIREME_MASTERS, addresses separated by commas, replaces the server.
 func FromEnvironment() (config Config, err error) {
-	if paths := filepath.SplitList(os.Getenv("KUBECONFIG")); len(paths) > 0 {
-		config, err = FromKubeconfig(paths[0])
+	if paths := os.Getenv("KUBECONFIG"); paths != "" {
+		config, err = FromKubeconfig(paths)
 	} else if host := os.Getenv("KUBERNETES_SERVICE_HOST"); host != "" {
 		config, err = FromServiceAccount(serviceAccount, net.JoinHostPort(host, cmp.Or(os.Getenv("KUBERNETES_SERVICE_PORT"), "443")))
 	} else if home, missing := os.UserHomeDir(); missing == nil {
@@ -73,18 +78,58 @@ func find(sections []section, name string) section {
 	return section{}
 }
 
-// FromKubeconfig reads the current context, whose user has a certificate or a token.
-func FromKubeconfig(path string) (Config, error) {
-	var file struct {
-		Current                   string `yaml:"current-context"`
-		Contexts, Clusters, Users []section
+// resolve makes relative paths start at the directory of their kubeconfig.
+func (f fields) resolve(kubeconfig string) {
+	for _, name := range []string{"certificate-authority", "client-certificate", "client-key", "tokenFile"} {
+		if path := f.text(name); path != "" && !filepath.IsAbs(path) {
+			f[name] = filepath.Join(filepath.Dir(kubeconfig), path)
+		}
 	}
-	text, err := os.ReadFile(path)
+}
+
+type kubeconfig struct {
+	Current                   string `yaml:"current-context"`
+	Contexts, Clusters, Users []section
+}
+
+// readKubeconfigs merges a list of files. The first that has an entry wins. Missing files are skipped, unless all are.
+func readKubeconfigs(list string) (merged kubeconfig, err error) {
+	isMissing := func(path string) bool {
+		_, err := os.Stat(path)
+		return err != nil
+	}
+	paths := slices.DeleteFunc(filepath.SplitList(list), isMissing)
+	if len(paths) == 0 || !isMissing(list) {
+		paths = []string{list}
+	}
+
+	for _, path := range paths {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return merged, err
+		}
+		var file kubeconfig
+		if err := yaml.Unmarshal(text, &file); err != nil {
+			return merged, fmt.Errorf("%s: %w", path, err)
+		}
+		for _, each := range slices.Concat(file.Clusters, file.Users) {
+			each.Cluster.resolve(path)
+			each.User.resolve(path)
+		}
+		merged.Current = cmp.Or(merged.Current, file.Current)
+		merged.Contexts = append(merged.Contexts, file.Contexts...)
+		merged.Clusters = append(merged.Clusters, file.Clusters...)
+		merged.Users = append(merged.Users, file.Users...)
+	}
+	return merged, nil
+}
+
+// FromKubeconfig reads the current context, whose user has a certificate or a token. The path may list several files,
+// as KUBECONFIG does.
+func FromKubeconfig(path string) (Config, error) {
+	file, err := readKubeconfigs(path)
 	if err != nil {
 		return Config{}, err
-	}
-	if err := yaml.Unmarshal(text, &file); err != nil {
-		return Config{}, fmt.Errorf("%s: %w", path, err)
 	}
 	context := find(file.Contexts, file.Current).Context
 	cluster := find(file.Clusters, context.text("cluster")).Cluster
@@ -99,17 +144,11 @@ func FromKubeconfig(path string) (Config, error) {
 			return Config{}, fmt.Errorf("%s: %s is not supported; use a certificate or a token", path, name)
 		}
 	}
-	resolve := func(name string) string {
-		if name == "" || filepath.IsAbs(name) {
-			return name
-		}
-		return filepath.Join(filepath.Dir(path), name)
-	}
 	var failures []error
 	pem := func(from fields, name string) []byte {
 		data, err := base64.StdEncoding.DecodeString(from.text(name + "-data"))
 		if err == nil && len(data) == 0 && from.text(name) != "" {
-			data, err = os.ReadFile(resolve(from.text(name)))
+			data, err = os.ReadFile(from.text(name))
 		}
 		if err != nil {
 			failures = append(failures, fmt.Errorf("%s: %s: %w", path, name, err))
@@ -122,7 +161,12 @@ func FromKubeconfig(path string) (Config, error) {
 		Certificate: pem(user, "client-certificate"),
 		Key:         pem(user, "client-key"),
 		Token:       user.text("token"),
-		TokenFile:   resolve(user.text("tokenFile")),
+		TokenFile:   user.text("tokenFile"),
+		ServerName:  cluster.text("tls-server-name"),
+		ProxyURL:    cluster.text("proxy-url"),
+	}
+	if cluster["insecure-skip-tls-verify"] == true && len(config.CA) == 0 {
+		return Config{}, fmt.Errorf("%s: insecure-skip-tls-verify is not supported; use certificate-authority and tls-server-name", path)
 	}
 	return config, errors.Join(failures...)
 }

@@ -16,6 +16,7 @@ import (
 
 // resume opens a stream again until consume returns nil or a lasting error. consume keeps the position in the request.
 func (c *Client) resume(ctx context.Context, method string, request any, consume func(grpc.ClientStream) error) error {
+	trust := trustCheck{masters: len(c.config.Masters)}
 	for {
 		attempt, conn, err := c.prepare(ctx)
 		if err != nil {
@@ -33,10 +34,17 @@ func (c *Client) resume(ctx context.Context, method string, request any, consume
 			}
 		}
 		end()
-		if err == nil || ctx.Err() != nil || !errors.Is(err, io.EOF) && !isTransient(err, trailer) {
+		if err != nil && hasEnded(ctx) {
+			return contextError(ctx, err)
+		}
+		if err == nil || !errors.Is(err, io.EOF) && !isTransient(err, trailer) {
 			return err
 		}
-		c.failOver(ctx, conn)
+		c.failOver(conn)
+		if err := trust.record(conn, stream != nil); err != nil {
+			return err
+		}
+		pause(ctx)
 	}
 }
 
@@ -48,6 +56,10 @@ func withPrefix(prefix string) *pb.KeyRange {
 func (c *Client) List(ctx context.Context, prefix string) (entries []*pb.Entry, revision uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
 	defer cancel()
+	return c.list(ctx, prefix)
+}
+
+func (c *Client) list(ctx context.Context, prefix string) (entries []*pb.Entry, revision uint64, err error) {
 	err = c.resume(ctx, "Store/List", &pb.ListRequest{Keys: withPrefix(prefix)}, func(stream grpc.ClientStream) error {
 		entries = nil
 		for {
@@ -66,29 +78,53 @@ func (c *Client) List(ctx context.Context, prefix string) (entries []*pb.Entry, 
 
 // Watch yields each change after a revision once. An error ends it: OutOfRange if the revision is compacted.
 func (c *Client) Watch(ctx context.Context, prefix string, after uint64) iter.Seq2[*pb.Event, error] {
+	return c.watch(ctx, withPrefix(prefix), after)
+}
+
+// WatchKey is Watch for one key.
+func (c *Client) WatchKey(ctx context.Context, key string, after uint64) iter.Seq2[*pb.Event, error] {
+	return c.watch(ctx, &pb.KeyRange{Start: []byte(key)}, after)
+}
+
+func (c *Client) watch(ctx context.Context, keys *pb.KeyRange, after uint64) iter.Seq2[*pb.Event, error] {
 	return func(yield func(*pb.Event, error) bool) {
-		request := &pb.WatchRequest{Keys: withPrefix(prefix), After: proto.Uint64(after)}
-		err := c.resume(ctx, "Store/Watch", request, func(stream grpc.ClientStream) error {
-			// A revision is held back until it is whole: a new stream would repeat it from its beginning.
-			var held []*pb.Event
-			for {
-				var message pb.WatchResponse
-				if err := stream.RecvMsg(&message); err != nil {
-					return err
-				}
-				held = append(held, message.Events...)
-				*request.After = max(*request.After, message.Progress)
-				for ; len(held) > 0 && held[0].Entry.GetModRevision() <= *request.After; held = held[1:] {
-					if !yield(held[0], nil) {
-						return nil
-					}
+		err := c.watchRevisions(ctx, keys, after, func(events []*pb.Event) bool {
+			for _, event := range events {
+				if !yield(event, nil) {
+					return false
 				}
 			}
+			return true
 		})
 		if err != nil {
 			yield(nil, err)
 		}
 	}
+}
+
+// watchRevisions passes on events in batches of whole revisions, until consume returns false.
+func (c *Client) watchRevisions(ctx context.Context, keys *pb.KeyRange, after uint64, consume func([]*pb.Event) bool) error {
+	request := &pb.WatchRequest{Keys: keys, After: proto.Uint64(after)}
+	return c.resume(ctx, "Store/Watch", request, func(stream grpc.ClientStream) error {
+		// A revision is held back until it is whole: a new stream would repeat it from its beginning.
+		var held []*pb.Event
+		for {
+			var message pb.WatchResponse
+			if err := stream.RecvMsg(&message); err != nil {
+				return err
+			}
+			held = append(held, message.Events...)
+			*request.After = max(*request.After, message.Progress)
+			whole := 0
+			for whole < len(held) && held[whole].Entry.GetModRevision() <= *request.After {
+				whole++
+			}
+			if !consume(held[:whole]) {
+				return nil
+			}
+			held = held[whole:]
+		}
+	})
 }
 
 // WatchObjects yields each change after the request's version once. Without a version all objects come first, and one

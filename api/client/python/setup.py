@@ -1,21 +1,22 @@
-"""Generates the package trireme.v1 from the tree's protos while the wheel is built."""
-# mypy: disable-error-code="import-untyped, import-not-found, misc"
+"""Generates the package trireme.v1 in place, so that wheels, source distributions and editable installations all have it."""
+# mypy: disable-error-code="import-untyped, import-not-found"
 
 import subprocess
 import sys
 from pathlib import Path
 
 from setuptools import setup
-from setuptools.command.build_py import build_py
 
-PROTOS = Path(__file__).resolve().parents[2] / "proto/proto"
+PROJECT = Path(__file__).resolve().parent
+PROTOS = PROJECT.parent.parent / "proto/proto"
 
+# A source distribution has the generated files, and no protos.
+if not (PROJECT / "PKG-INFO").exists():
+    outputs = [f"--{kind}_out={PROJECT}" for kind in ("python", "pyi", "grpc_python")]
+    subprocess.run([sys.executable, "-m", "grpc_tools.protoc", f"-I{PROTOS}", *outputs, *PROTOS.glob("trireme/v1/*")], check=True)
+    (PROJECT / "trireme/v1/__init__.py").touch()
+    for stub in PROJECT.glob("trireme/v1/*.pyi"):
+        # protoc's stubs fail mypy --strict, which reports them outside site-packages.
+        stub.write_text(f"# mypy: ignore-errors\n{stub.read_text()}")
 
-class BuildWithProtos(build_py):
-    def run(self) -> None:
-        super().run()
-        outputs = [f"--{kind}_out={self.build_lib}" for kind in ("python", "pyi", "grpc_python")]
-        subprocess.run([sys.executable, "-m", "grpc_tools.protoc", f"-I{PROTOS}", *outputs, *PROTOS.glob("trireme/v1/*")], check=True)
-
-
-setup(cmdclass={"build_py": BuildWithProtos})
+setup()

@@ -3,8 +3,8 @@
 use api_proto::v1;
 use api_proto::v1::cluster_client::ClusterClient;
 use tonic::Request;
-use tonic::transport::Channel;
 
+use crate::channel::Channel;
 use crate::masters::RetryPolicy;
 use crate::{Client, Error};
 

@@ -22,17 +22,27 @@ pub struct Config {
     pub options: Options,
     /// A bearer token.
     pub token: Option<Token>,
+    /// The name in the masters' certificates, if that is not their host.
+    pub server_name: Option<String>,
+    /// An `http://` proxy to connect through.
+    pub proxy_url: Option<String>,
+}
+
+impl From<Options> for Config {
+    fn from(options: Options) -> Self {
+        Self { options, token: None, server_name: None, proxy_url: None }
+    }
 }
 
 impl Config {
-    /// From the first file of `KUBECONFIG`, else the pod's ServiceAccount, else `~/.kube/config`. `TRIREME_MASTERS`, addresses
+    /// From `KUBECONFIG`, else the pod's ServiceAccount, else `~/.kube/config`. `TRIREME_MASTERS`, addresses
     /// separated by commas, replaces the server.
     ///
     /// # Errors
     /// [`Error::Setup`] when a file cannot be read or used.
     pub fn from_environment() -> Result<Self, Error> {
         let mut config = match (variable("KUBECONFIG"), variable("KUBERNETES_SERVICE_HOST")) {
-            (Some(paths), _) => Self::from_kubeconfig(&std::env::split_paths(&paths).next().unwrap_or_default())?,
+            (Some(paths), _) => Self::from_kubeconfig(Path::new(&paths))?,
             (None, Some(host)) => {
                 let port = variable("KUBERNETES_SERVICE_PORT").unwrap_or_else(|| "443".to_owned());
                 let host = if host.contains(':') { format!("[{host}]") } else { host };
@@ -74,6 +84,10 @@ impl Config {
             let reason = "exec, auth-provider, as and username are not supported; use a certificate or a token";
             return Err(Error::Setup(format!("{}: {reason}", path.display())));
         }
+        if cluster.insecure_skip_tls_verify && !cluster.certificate_authority.is_set() {
+            let reason = "insecure-skip-tls-verify is not supported; use certificate-authority and tls-server-name";
+            return Err(Error::Setup(format!("{}: {reason}", path.display())));
+        }
         let optional = |content: &Content| if content.is_set() { content.pem() } else { Ok(String::new()) };
         let tls = Tls {
             ca_pem: cluster.certificate_authority.pem().map_err(invalid)?,
@@ -81,11 +95,12 @@ impl Config {
             key_pem: optional(&user.client_key).map_err(invalid)?,
         };
         let token = user.token_file.map(Token::File).or(user.token.map(Token::Text));
-        Ok(Self::new(&endpoint(&cluster.server).map_err(invalid)?, tls, token))
+        let direct = Self::new(&endpoint(&cluster.server).map_err(invalid)?, tls, token);
+        Ok(Self { server_name: cluster.tls_server_name, proxy_url: cluster.proxy_url, ..direct })
     }
 
     fn new(master: &str, tls: Tls, token: Option<Token>) -> Self {
-        Self { options: Options { masters: vec![master.to_owned()], tls: Some(tls), deadline: DEADLINE }, token }
+        Self { token, ..Options { masters: vec![master.to_owned()], tls: Some(tls), deadline: DEADLINE }.into() }
     }
 
     /// A client; it connects when it is first used.
@@ -93,7 +108,7 @@ impl Config {
     /// # Errors
     /// As [`Client::new`].
     pub fn connect(&self) -> Result<Client, Error> {
-        Client::with_token(&self.options, self.token.clone())
+        Client::from_config(self)
     }
 }
 
@@ -105,12 +120,22 @@ fn read(path: &Path) -> Result<String, Error> {
     std::fs::read_to_string(path).map_err(|error| Error::Setup(format!("{}: {error}", path.display())))
 }
 
-/// The first YAML document, with all scalars as strings or null.
+/// UTF-8, or UTF-16 with a byte order mark, which PowerShell's `>` writes.
+fn decode(bytes: &[u8]) -> String {
+    let unit = match bytes {
+        [0xff, 0xfe, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] => u16::from_be_bytes,
+        _ => return String::from_utf8_lossy(bytes).into_owned(),
+    };
+    String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
+}
+
+/// The first YAML document, with all scalars as strings, `true` or null.
 fn parse_yaml(bytes: &[u8]) -> Result<Value, String> {
-    let text = String::from_utf8_lossy(bytes);
+    let text = decode(bytes);
     // The items of each open collection. A mapping's keys and values alternate.
     let mut open: Vec<Vec<Value>> = Vec::new();
-    for event in Parser::new_from_str(&text) {
+    for event in Parser::new_from_str(text.trim_start_matches('\u{feff}')) {
         let value: Value = match event.map_err(|error| error.to_string())?.0 {
             Event::MappingStart(..) | Event::SequenceStart(..) => {
                 open.push(Vec::new());
@@ -122,6 +147,7 @@ fn parse_yaml(bytes: &[u8]) -> Result<Value, String> {
                 items.chunks(2).filter_map(|pair| Some((pair[0].as_str()?, pair.get(1)?.clone()))).collect()
             }
             Event::Scalar(value, ScalarStyle::Plain, ..) if matches!(&*value, "" | "null" | "~") => Value::Null,
+            Event::Scalar(value, ScalarStyle::Plain, ..) if value == "true" => Value::from(true),
             Event::Scalar(value, ..) => Value::from(&*value),
             Event::Alias(..) => return Err("YAML aliases are not supported".to_owned()),
             _ => continue,
@@ -132,4 +158,18 @@ fn parse_yaml(bytes: &[u8]) -> Result<Value, String> {
         }
     }
     Ok(Value::Null)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn utf16_with_wrapped_base64_is_read() {
+        let text =
+            "\u{feff}clusters:\n- name: c\n  cluster:\n    certificate-authority-data: |\n      YWJj\n      ZGVm\n";
+        let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let cluster = Kubeconfig::new(Path::new("config"), parse_yaml(&bytes).unwrap()).cluster("c").unwrap();
+        assert_eq!(cluster.certificate_authority.pem().unwrap(), "abcdef");
+    }
 }

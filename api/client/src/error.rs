@@ -20,9 +20,21 @@ pub enum Error {
     /// The call may or may not have had its effect.
     #[error("the outcome is unknown: {0}")]
     OutcomeUnknown(String),
-    /// No master answered before the deadline; nothing was changed.
+    /// No master could be reached before the deadline: the request never left this process.
     #[error("no master answered in time, the last said: {0}")]
     Unreachable(String),
+    /// The caller's timeout passed while it waited for a response; nothing was changed.
+    #[error("no master answered in time, the last said: {0}")]
+    TimedOut(String),
+    /// The masters' certificates do not match the CA or the server name; nothing was changed.
+    #[error("check the CA and the server's name: {0}")]
+    UntrustedServer(String),
+    /// The session was closed, or its lease was revoked or not renewed in time.
+    #[error("the session has ended")]
+    SessionEnded,
+    /// Another client deleted the key with which this one waited for a lock.
+    #[error("the lock's key was deleted")]
+    LockLost,
     /// Addresses or certificates that make no sense.
     #[error("invalid client configuration: {0}")]
     Setup(String),
@@ -51,17 +63,22 @@ impl From<Status> for Error {
 
 /// Whether the request has not left this process, or a master says that it changed nothing.
 pub(crate) fn was_not_applied(status: &Status) -> bool {
-    if status.metadata().get("trireme-applied").is_some_and(|applied| applied == "no") {
-        return true;
-    }
-    let mut cause = status.source();
-    while let Some(error) = cause {
-        if error.is::<tonic::ConnectError>() {
-            return true;
-        }
-        cause = error.source();
-    }
-    false
+    status.metadata().get("trireme-applied").is_some_and(|applied| applied == "no") || is_connect_failure(status)
+}
+
+fn causes(status: &Status) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    std::iter::successors(status.source(), |&error| error.source())
+}
+
+pub(crate) fn is_connect_failure(status: &Status) -> bool {
+    causes(status).any(|error| error.is::<tonic::ConnectError>())
+}
+
+/// Whether the handshake rejected the master's certificate. One that is not valid yet soon may be.
+pub(crate) fn is_untrusted(status: &Status) -> bool {
+    use rustls::CertificateError::{NotValidYet, NotValidYetContext};
+    let tls = causes(status).find_map(|error| error.downcast_ref::<std::io::Error>()?.get_ref()?.downcast_ref());
+    matches!(tls, Some(rustls::Error::InvalidCertificate(reason)) if !matches!(reason, NotValidYet | NotValidYetContext { .. }))
 }
 
 /// Whether another master, or the same one later, may answer better.

@@ -7,16 +7,32 @@
 //! Invariants:
 //! - no write is applied twice while the cluster remembers its id;
 //! - a list is of one revision, a watch has neither gaps nor repetitions, however many masters they went through;
-//! - every call ends by its deadline; watches have none.
+//! - every call ends by its deadline; watches have none, and end when they are dropped.
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), api_client::Error> {
+//! let client = api_client::Config::from_environment()?.connect()?;
+//! let revision = client.with_timeout(std::time::Duration::from_secs(5)).put("greeting", "hello").await?;
+//! let changes = client.watch("greeting", Some(revision)).next().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! A [`Session`] holds locks and leads elections.
 
+mod channel;
 mod cluster;
 mod config;
+mod election;
 mod error;
 mod freshness;
 mod list;
+mod lock;
 mod maintenance;
 mod masters;
 mod objects;
+mod proxy;
+mod session;
 mod store;
 mod store_service;
 mod unverified_tls;
@@ -24,11 +40,14 @@ mod watch;
 
 pub use api_proto::v1;
 pub use config::Config;
+pub use election::LeaderWatch;
 pub use error::Error;
 pub use freshness::Freshness;
 pub use list::List;
+pub use lock::Lock;
 pub use maintenance::Backup;
 pub use masters::{Client, Options, Tls, Token};
 pub use objects::ObjectWatch;
+pub use session::Session;
 pub use unverified_tls::{probe_tls, unverified_tls};
 pub use watch::Watch;

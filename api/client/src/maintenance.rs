@@ -3,9 +3,9 @@
 use api_proto::v1;
 use api_proto::v1::maintenance_client::MaintenanceClient;
 use bytes::Bytes;
-use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
+use crate::channel::Channel;
 use crate::masters::{ANSWER_BYTES_MAX, RetryPolicy};
 use crate::{Client, Error};
 

@@ -7,23 +7,24 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use rand::Rng;
+use tokio::sync::watch;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Request, Response, Status};
 
-use crate::Error;
-use crate::error::{is_transient, was_not_applied};
+use crate::channel::{Channel, Connector, Delivery};
+use crate::error::{is_connect_failure, is_transient, is_untrusted, was_not_applied};
+use crate::{Config, Error};
 
-/// A master that does not accept within this is passed over.
-const CONNECT_LIMIT: Duration = Duration::from_secs(2);
-/// The kernel accepts connections for a master that is frozen. Masters give a handshake as long.
-const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
-/// A connection on which nothing has been heard for so long is asked, and given up when it stays silent.
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// A call for a lease leaves a silent master after this, because a lease may last only 2 s. Other calls wait for the pings.
+const SILENCE_LIMIT: Duration = Duration::from_secs(1);
+/// A call for a lease has time for this many attempts: two silent masters of five, an election, and a success.
+const LEASE_ATTEMPTS: u32 = 4;
+/// What stands for the words of a silent master.
+const NO_RESPONSE: &str = "it has not answered";
 /// The first pause once every master has failed; doubles with each round.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// The longest pause: an election takes less.
-const PAUSE_MAX: Duration = Duration::from_millis(320);
+pub(crate) const PAUSE_MAX: Duration = Duration::from_millis(320);
 /// The largest answer: an entry, or a message of a stream.
 pub(crate) const ANSWER_BYTES_MAX: usize = 64 << 20;
 
@@ -64,13 +65,24 @@ pub struct Client {
     pub(crate) masters: Arc<Masters>,
 }
 
-#[derive(Debug)]
+/// The shared connections, and the options of calls.
+#[derive(Clone, Debug)]
 pub(crate) struct Masters {
-    channels: Vec<Channel>,
+    channels: Arc<[MasterChannel]>,
     /// Which of them is in use; counts up, modulo their number.
-    current: AtomicUsize,
-    deadline: Duration,
+    current: Arc<AtomicUsize>,
+    pub(crate) timeout: Duration,
+    /// Of the first attempt. It doubles when all masters were silent, so that slow calls end too.
+    attempt_limit: Duration,
+    request_id: Option<AsciiMetadataValue>,
     token: Option<Token>,
+}
+
+#[derive(Debug)]
+struct MasterChannel {
+    connector: Connector,
+    /// Replaced when it is silent, so that a load balancer can choose another master.
+    channel: watch::Sender<Channel>,
 }
 
 /// How far a call may go in trying again.
@@ -90,51 +102,83 @@ impl Client {
     /// # Errors
     /// [`Error::Setup`] when there is no master, or an address or certificate cannot be read.
     pub fn new(options: &Options) -> Result<Self, Error> {
-        Self::with_token(options, None)
+        Self::from_config(&options.clone().into())
     }
 
-    pub(crate) fn with_token(options: &Options, token: Option<Token>) -> Result<Self, Error> {
-        if options.masters.is_empty() {
+    pub(crate) fn from_config(config: &Config) -> Result<Self, Error> {
+        if config.options.masters.is_empty() {
             return Err(Error::Setup("no master is named".to_owned()));
         }
-        let channels = options.masters.iter().map(|master| channel(master, options.tls.as_ref()));
-        let channels = channels.collect::<Result<Vec<_>, _>>()?;
-        // Clients begin at different masters, so that they share the load.
-        let current = AtomicUsize::new(rand::rng().random_range(0..channels.len()));
-        Ok(Self { masters: Arc::new(Masters { channels, current, deadline: options.deadline, token }) })
+        let mut channels = Vec::new();
+        for master in &config.options.masters {
+            let connector = Connector::new(master, config)?;
+            channels.push(MasterChannel { channel: watch::Sender::new(connector.connect()), connector });
+        }
+        let masters = Masters {
+            // Clients begin at different masters, so that they share the load.
+            current: Arc::new(AtomicUsize::new(rand::rng().random_range(0..channels.len()))),
+            channels: channels.into(),
+            timeout: config.options.deadline,
+            attempt_limit: Duration::MAX,
+            request_id: None,
+            token: config.token.clone(),
+        };
+        Ok(Self { masters: Arc::new(masters) })
+    }
+
+    /// A client on the same connections, whose calls have this timeout.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { masters: Arc::new(Masters { timeout, ..Masters::clone(&self.masters) }) }
+    }
+
+    /// A client on the same connections for one write, which has this id; a random one if it is empty. After
+    /// [`Error::OutcomeUnknown`], or after dropping the write's future, send it again to learn the outcome.
+    ///
+    /// # Errors
+    /// [`Error::Setup`] unless the id is printable ASCII.
+    pub fn with_request_id(&self, id: &str) -> Result<Self, Error> {
+        if !id.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+            return Err(Error::Setup("a request id must be printable ASCII".to_owned()));
+        }
+        let request_id = if id.is_empty() { None } else { id.parse().ok() };
+        Ok(Self { masters: Arc::new(Masters { request_id, ..Masters::clone(&self.masters) }) })
     }
 }
 
-fn channel(master: &str, tls: Option<&Tls>) -> Result<Channel, Error> {
-    let setup = |error: tonic::transport::Error| {
-        let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}")).unwrap_or_default();
-        Error::Setup(format!("{master}: {error}{cause}"))
-    };
-    let scheme = if tls.is_some() { "https" } else { "http" };
-    let mut endpoint = Endpoint::from_shared(format!("{scheme}://{master}")).map_err(setup)?;
-    if let Some(tls) = tls {
-        let mut config =
-            ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&tls.ca_pem)).timeout(HANDSHAKE_LIMIT);
-        if !tls.cert_pem.is_empty() || !tls.key_pem.is_empty() {
-            config = config.identity(Identity::from_pem(&tls.cert_pem, &tls.key_pem));
-        }
-        endpoint = endpoint.tls_config(config).map_err(setup)?;
-    }
-    Ok(endpoint
-        .connect_timeout(CONNECT_LIMIT)
-        .http2_keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE)
-        .keep_alive_while_idle(true)
-        .initial_stream_window_size(1 << 20)
-        .initial_connection_window_size(8 << 20)
-        .connect_lazy())
+pub(crate) fn random_id() -> String {
+    format!("{:032x}", rand::random::<u128>())
 }
 
 impl Masters {
+    fn master(&self, number: usize) -> &MasterChannel {
+        &self.channels[number % self.channels.len()]
+    }
+
     /// The channel in use, and its number for [`Masters::fail_over`].
     pub(crate) fn channel(&self) -> (usize, Channel) {
         let current = self.current.load(Ordering::Relaxed);
-        (current, self.channels[current % self.channels.len()].clone())
+        (current, self.master(current).channel.borrow().clone())
+    }
+
+    /// With attempts that are short enough for a lease.
+    pub(crate) fn for_lease(&self) -> Self {
+        // A timeout too short for any round trip says nothing about the master.
+        Self { attempt_limit: (self.timeout / LEASE_ATTEMPTS).clamp(PAUSE_MAX, SILENCE_LIMIT), ..self.clone() }
+    }
+
+    /// Waits for a master's response, unless another call finds that master silent in the meantime.
+    pub(crate) async fn unless_silent<T>(
+        &self,
+        number: usize,
+        response: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let mut channel = self.master(number).channel.subscribe();
+        tokio::select! {
+            biased;
+            response = response => response,
+            _ = channel.changed() => Err(Status::unavailable(NO_RESPONSE)),
+        }
     }
 
     /// Switches to the next master after a failure of this one, unless another call has done so.
@@ -144,7 +188,7 @@ impl Masters {
     }
 
     pub(crate) fn until(&self) -> Instant {
-        Instant::now() + self.deadline
+        Instant::now() + self.timeout
     }
 
     /// A request with the bearer token.
@@ -174,50 +218,97 @@ impl Masters {
         M: Clone,
         F: Future<Output = Result<Response<T>, Status>>,
     {
+        if self.timeout.is_zero() {
+            return Err(Error::TimedOut("the timeout passed before the call".to_owned()));
+        }
         let until = self.until();
-        let mut backoff = Backoff::new(self.channels.len());
+        let mut backoff = Backoff::of(self);
         let template = self.request(())?;
-        let id: AsciiMetadataValue = format!("{:032x}", rand::random::<u128>()).parse().expect("digits are ASCII");
-        let mut may_be_applied = false;
+        let id = self.request_id.clone().unwrap_or_else(|| random_id().parse().expect("digits are ASCII"));
+        let mut limit = self.attempt_limit;
+        let mut attempts = Attempts::default();
         loop {
             let left = until.saturating_duration_since(Instant::now());
             let (number, channel) = self.channel();
+            let delivery = Delivery::default();
             let mut request = Request::new(message.clone());
             *request.metadata_mut() = template.metadata().clone();
+            request.extensions_mut().insert(delivery.clone());
             request.set_timeout(left);
             if retry == RetryPolicy::WithId {
                 request.metadata_mut().insert("idempotency-key", id.clone());
                 // Masters of earlier releases would ignore the id, but they refuse gzip. A message need not use the encoding.
                 request.metadata_mut().insert("grpc-encoding", AsciiMetadataValue::from_static("gzip"));
             }
-            let status = match tokio::time::timeout(left, send(channel, request)).await {
+
+            let mut status = match tokio::time::timeout(left.min(limit), send(channel, request)).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => status,
-                Err(_) => {
-                    self.fail_over(number);
-                    return Err(out_of_time(retry, "it has not answered".to_owned()));
+                Err(elapsed) => {
+                    if limit < left {
+                        let master = self.master(number);
+                        master.channel.send_replace(master.connector.connect());
+                        attempts.timeouts += 1;
+                        if attempts.timeouts.is_multiple_of(self.channels.len()) {
+                            limit *= 2;
+                        }
+                    }
+                    let mut status = Status::unavailable(NO_RESPONSE);
+                    status.set_source(Arc::new(elapsed));
+                    status
                 }
             };
+            if status.source_is_transport() && delivery.withdraw() {
+                status.metadata_mut().insert("trireme-applied", AsciiMetadataValue::from_static("no"));
+            } else {
+                attempts.was_sent = true;
+            }
+
             // Also when this call cannot be repeated: the next one must not wait for the same master.
             if is_transient(&status) || is_outcome_open(&status) {
                 self.fail_over(number);
-                may_be_applied |= retry == RetryPolicy::WithId && !was_not_applied(&status);
-            } else if may_be_applied && is_inconclusive(&status) {
-                return Err(Error::OutcomeUnknown(status.message().to_owned()));
-            } else if retry == RetryPolicy::WithId && status.code() == Code::Unimplemented {
+                attempts.may_be_applied |= retry == RetryPolicy::WithId && !was_not_applied(&status);
+            } else if attempts.may_be_applied && is_inconclusive(&status) {
+                return Err(attempts.error(status));
+            } else if retry == RetryPolicy::WithId && status.code() == Code::Unimplemented && self.request_id.is_none()
+            {
                 retry = RetryPolicy::IfNotApplied;
+                limit = Duration::MAX;
                 continue;
             }
+
             let status = repeatable(retry, status)?;
+            if !attempts.may_be_applied {
+                backoff.check_trust(&status)?;
+            }
             let pause = backoff.next();
             if Instant::now() + pause >= until {
-                return Err(match status.source_is_transport() {
-                    _ if may_be_applied => Error::OutcomeUnknown(status.message().to_owned()),
-                    true => Error::Unreachable(status.message().to_owned()),
-                    false => Error::Refused(Box::new(status)),
-                });
+                return Err(attempts.error(status));
             }
             tokio::time::sleep(pause).await;
+        }
+    }
+}
+
+/// How far the attempts of one call got, which decides its error.
+#[derive(Default)]
+struct Attempts {
+    timeouts: usize,
+    was_sent: bool,
+    may_be_applied: bool,
+}
+
+impl Attempts {
+    fn error(&self, last: Status) -> Error {
+        let message = last.message().to_owned();
+        if self.may_be_applied {
+            Error::OutcomeUnknown(message)
+        } else if !self.was_sent {
+            Error::Unreachable(message)
+        } else if last.source_is_transport() {
+            Error::TimedOut(message)
+        } else {
+            Error::Refused(Box::new(last))
         }
     }
 }
@@ -230,13 +321,6 @@ trait Origin {
 impl Origin for Status {
     fn source_is_transport(&self) -> bool {
         std::error::Error::source(self).is_some()
-    }
-}
-
-fn out_of_time(retry: RetryPolicy, what: String) -> Error {
-    match retry {
-        RetryPolicy::Always => Error::Unreachable(what),
-        RetryPolicy::IfNotApplied | RetryPolicy::WithId => Error::OutcomeUnknown(what),
     }
 }
 
@@ -263,15 +347,30 @@ fn repeatable(retry: RetryPolicy, status: Status) -> Result<Status, Error> {
 pub(crate) struct Backoff {
     masters: usize,
     attempts: usize,
+    /// Since a master was last reached.
+    rejected_certificates: usize,
 }
 
 impl Backoff {
     pub(crate) fn new(masters: usize) -> Self {
-        Self { masters, attempts: 0 }
+        Self { masters, attempts: 0, rejected_certificates: 0 }
     }
 
     pub(crate) fn of(masters: &Masters) -> Self {
         Self::new(masters.channels.len())
+    }
+
+    /// Fails once each master had its turn: one bad certificate fails no call.
+    pub(crate) fn check_trust(&mut self, status: &Status) -> Result<(), Error> {
+        if is_untrusted(status) {
+            self.rejected_certificates += 1;
+        } else if !is_connect_failure(status) {
+            self.rejected_certificates = 0;
+        }
+        if self.rejected_certificates >= self.masters {
+            return Err(Error::UntrustedServer(status.message().to_owned()));
+        }
+        Ok(())
     }
 
     pub(crate) fn next(&mut self) -> Duration {
@@ -378,6 +477,18 @@ mod tests {
             let has_first_id: Vec<bool> = ids.iter().map(|id| id.is_some() && *id == ids[0]).collect();
             assert_eq!((&has_first_id[..], matches!(outcome, Err(Error::OutcomeUnknown(_)))), (expected, is_unknown));
         }
+    }
+
+    #[tokio::test]
+    async fn a_write_without_a_connection_was_never_sent() {
+        // A proxy that accepts the connection, and never opens the tunnel.
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = silent.local_addr().unwrap().to_string();
+        let options = Options { masters: vec![address.clone()], tls: None, deadline: Duration::from_millis(50) };
+        let client = Config { proxy_url: Some(format!("http://{address}")), ..options.into() }.connect().unwrap();
+        assert!(matches!(client.put("a", "").await, Err(Error::Unreachable(_))));
+        assert!(matches!(client.with_timeout(Duration::ZERO).put("a", "").await, Err(Error::TimedOut(_))));
+        assert!(matches!(client.with_request_id("é"), Err(Error::Setup(_))));
     }
 
     #[tokio::test]

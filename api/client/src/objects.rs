@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use api_proto::v1;
 use api_proto::v1::objects_client::ObjectsClient;
-use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
+use crate::channel::Channel;
 use crate::error::is_transient;
 use crate::masters::{ANSWER_BYTES_MAX, Backoff, Masters, RetryPolicy};
 use crate::{Client, Error};
@@ -155,6 +155,7 @@ impl ObjectWatch {
                     self.stream = None;
                     self.held.clear();
                     self.masters.fail_over(self.master);
+                    backoff.check_trust(&status)?;
                     tokio::time::sleep(backoff.next()).await;
                 }
                 Err(status) => return Err(status.into()),

@@ -113,7 +113,7 @@ impl Client {
     /// As [`Client::txn`].
     pub async fn grant_lease(&self, ttl_seconds: i64) -> Result<v1::Lease, Error> {
         let send = |channel, request| async move { store_client(channel).grant_lease(request).await };
-        self.masters.call(RetryPolicy::WithId, v1::GrantLeaseRequest { ttl_seconds }, send).await
+        self.masters.for_lease().call(RetryPolicy::WithId, v1::GrantLeaseRequest { ttl_seconds }, send).await
     }
 
     /// Gives a lease its full time again.
@@ -122,7 +122,7 @@ impl Client {
     /// `NOT_FOUND` when the lease has ended.
     pub async fn renew_lease(&self, id: i64) -> Result<v1::Lease, Error> {
         let send = |channel, request| async move { store_client(channel).renew_lease(request).await };
-        self.masters.call(RetryPolicy::Always, v1::LeaseRef { id }, send).await
+        self.masters.for_lease().call(RetryPolicy::Always, v1::LeaseRef { id }, send).await
     }
 
     /// The time that a lease has left.
@@ -140,6 +140,6 @@ impl Client {
     /// `NOT_FOUND` when the lease has ended.
     pub async fn revoke_lease(&self, id: i64) -> Result<v1::RevokeLeaseResponse, Error> {
         let send = |channel, request| async move { store_client(channel).revoke_lease(request).await };
-        self.masters.call(RetryPolicy::WithId, v1::LeaseRef { id }, send).await
+        self.masters.for_lease().call(RetryPolicy::WithId, v1::LeaseRef { id }, send).await
     }
 }

@@ -3,8 +3,8 @@
 use api_proto::v1;
 use api_proto::v1::store_client::StoreClient;
 use bytes::Bytes;
-use tonic::transport::Channel;
 
+use crate::channel::Channel;
 use crate::masters::ANSWER_BYTES_MAX;
 
 /// The service on one connection.

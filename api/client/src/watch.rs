@@ -78,7 +78,7 @@ impl Watch {
                     Err(status) => status,
                 },
                 Some((number, stream)) => {
-                    let status = match stream.message().await {
+                    let status = match self.masters.unless_silent(*number, stream.message()).await {
                         Ok(Some(message)) => return Ok(self.position.take(message)),
                         Ok(None) => tonic::Status::unavailable("the watch ended"),
                         Err(status) => status,
@@ -91,6 +91,7 @@ impl Watch {
             if !is_transient(&status) && status.code() != tonic::Code::DeadlineExceeded {
                 return Err(status.into());
             }
+            backoff.check_trust(&status)?;
             tokio::time::sleep(backoff.next()).await;
         }
     }
@@ -103,7 +104,7 @@ impl Watch {
             with_previous: self.with_previous,
         };
         self.position.resume();
-        match store_client(channel).watch(self.masters.request(request)?).await {
+        match self.masters.unless_silent(number, store_client(channel).watch(self.masters.request(request)?)).await {
             Ok(response) => {
                 self.stream = Some((number, response.into_inner()));
                 Ok(())

@@ -1,13 +1,19 @@
 """Keys, leases and Kubernetes objects. `call` reaches every other option with the messages of trireme.v1."""
-# mypy: disable-error-code="import-not-found"
+# mypy: disable-error-code="import-untyped, import-not-found, no-any-return"
 
 import json
-from collections.abc import Iterator
+import time
+from collections.abc import Iterable, Iterator
+from itertools import chain, groupby
 from typing import Any
 
+import grpc
+
+from .cancellation import Cancellation
 from .connection import Connection
 from .v1 import objects_pb2 as objects
 from .v1 import store_pb2 as store
+from .watch import Watch
 
 
 def encoded(text: str | bytes) -> bytes:
@@ -19,93 +25,137 @@ def ref(api_version: str, resource: str, namespace: str = "", name: str = "", su
     return objects.ObjectRef(api_version=api_version, resource=resource, namespace=namespace, name=name, subresource=subresource)
 
 
-class Client(Connection):
-    """Client() connects as Config.from_environment says. Objects are dictionaries."""
+def oldest(entries: Iterable[store.Entry]) -> "store.Entry | None":
+    return min(entries, key=lambda entry: entry.create_revision, default=None)
 
-    def get(self, key: str | bytes) -> "store.Entry | None":
-        response = self.call("Store/Get", store.GetRequest(key=encoded(key)))
+
+class Client(Connection):
+    """Client() connects as Config.from_environment says. Objects are dictionaries, and timeouts are seconds.
+
+    try:
+        client.put("greeting", "hello", timeout=5)
+    except trireme.OutcomeUnknown as error:
+        if error.request_id is None:
+            raise
+        client.put("greeting", "hello", request_id=error.request_id)
+    """
+
+    def get(self, key: str | bytes, *, timeout: float | None = None) -> "store.Entry | None":
+        response = self.call("Store/Get", store.GetRequest(key=encoded(key)), timeout=timeout)
         return response.entry if response.HasField("entry") else None
 
-    def get_prefix(self, prefix: str | bytes) -> tuple[list[store.Entry], int]:
+    def get_prefix(self, prefix: str | bytes, *, timeout: float | None = None) -> tuple[list[store.Entry], int]:
         """The entries with a prefix, and their revision."""
-        pages = self.call("Store/List", store.ListRequest(keys={"start": encoded(prefix), "prefix": True}))
+        pages = self.call("Store/List", store.ListRequest(keys={"start": encoded(prefix), "prefix": True}), timeout=timeout)
         return [entry for page in pages for entry in page.entries], pages[0].revision
 
-    def txn(self, request_id: str | None = None, **fields: Any) -> store.TxnResponse:
+    def txn(self, request_id: str | None = None, *, timeout: float | None = None, **fields: Any) -> store.TxnResponse:
         """A transaction with the fields of TxnRequest."""
-        return self.call("Store/Txn", store.TxnRequest(**fields), request_id)
+        return self.call("Store/Txn", store.TxnRequest(**fields), request_id, timeout=timeout)
 
-    def put(self, key: str | bytes, value: str | bytes, lease: int = 0, mod_revision: int | None = None) -> int | None:
+    def put(
+        self,
+        key: str | bytes,
+        value: str | bytes,
+        lease: int = 0,
+        mod_revision: int | None = None,
+        *,
+        request_id: str | None = None,
+        timeout: float | None = None,
+    ) -> int | None:
         """Returns the revision, or None if the key does not have `mod_revision`. A missing key has 0."""
         compares = [] if mod_revision is None else [{"keys": {"start": encoded(key)}, "mod_revision": mod_revision}]
-        response = self.txn(compares=compares, then=[{"put": {"key": encoded(key), "value": encoded(value), "lease": lease}}])
+        put = {"key": encoded(key), "value": encoded(value), "lease": lease}
+        response = self.txn(request_id, timeout=timeout, compares=compares, then=[{"put": put}])
         return int(response.revision) if response.succeeded else None
 
-    def delete(self, key: str | bytes) -> bool:
+    def delete(self, key: str | bytes, *, request_id: str | None = None, timeout: float | None = None) -> bool:
         """Returns whether the key existed."""
         keys = {"start": encoded(key)}
-        return bool(self.txn(compares=[{"keys": keys, "relation": "GREATER", "version": 0}], then=[{"delete": {"keys": keys}}]).succeeded)
+        exists = {"keys": keys, "relation": "GREATER", "version": 0}
+        return bool(self.txn(request_id, timeout=timeout, compares=[exists], then=[{"delete": {"keys": keys}}]).succeeded)
 
-    def watch(self, prefix: str | bytes, after: int | None = None) -> Iterator[store.Event]:
+    def watch(self, prefix: str | bytes, after: int | None = None) -> Watch[store.Event]:
         """Each change after a revision, or after this call, once. OUT_OF_RANGE if that is compacted."""
-        if after is None:
-            after = self.call("Store/Get", store.GetRequest(key=b"\0")).revision
-        request = store.WatchRequest(keys={"start": encoded(prefix), "prefix": True}, after=after)
+        return self._watch(store.KeyRange(start=encoded(prefix), prefix=True), after)
 
-        def read(messages: Iterator[store.WatchResponse]) -> Iterator[store.Event]:
-            # A revision is held back until it is whole: a new stream would repeat it from its beginning.
-            held = []
-            for message in messages:
-                held.extend(message.events)
-                request.after = max(request.after, message.progress)
-                yield from (event for event in held if event.entry.mod_revision <= request.after)
-                held = [event for event in held if event.entry.mod_revision > request.after]
+    def watch_key(self, key: str | bytes, after: int | None = None) -> Watch[store.Event]:
+        """As `watch`, for one key."""
+        return self._watch(store.KeyRange(start=encoded(key)), after)
 
-        return self._resume("Store/Watch", request, read)
+    def leader(self, name: str | bytes, *, timeout: float | None = None) -> "store.Entry | None":
+        """The entry of an election's leader or a lock's holder. Its create_revision is the fencing token."""
+        return oldest(self.get_prefix(encoded(name) + b"/", timeout=timeout)[0])
 
-    def grant_lease(self, ttl_seconds: int) -> store.Lease:
-        return self.call("Store/GrantLease", store.GrantLeaseRequest(ttl_seconds=ttl_seconds))
+    def observe(self, name: str | bytes) -> "Watch[store.Entry | None]":
+        """What `leader` returns, and then each change of it. A slow reader may miss a leader.
 
-    def renew_lease(self, lease: int) -> store.Lease:
-        return self.call("Store/RenewLease", store.LeaseRef(id=lease))
+        for leader in client.observe("/elections/scheduler"):
+            print(leader.value if leader else "no leader")
+        """
+        cancellation = Cancellation()
+        leaders = self._leaders(store.KeyRange(start=encoded(name) + b"/", prefix=True), cancellation)
+        return Watch((leader for leader, _ in groupby(leaders)), cancellation)
 
-    def revoke_lease(self, lease: int) -> store.RevokeLeaseResponse:
-        return self.call("Store/RevokeLease", store.LeaseRef(id=lease))
+    def grant_lease(self, ttl_seconds: int, *, request_id: str | None = None, timeout: float | None = None) -> store.Lease:
+        return self.call("Store/GrantLease", store.GrantLeaseRequest(ttl_seconds=ttl_seconds), request_id, timeout=timeout)
 
-    def discover(self) -> list[objects.Resource]:
-        return list(self.call("Objects/Discover", objects.DiscoverRequest()).resources)
+    def renew_lease(self, lease: int, *, timeout: float | None = None) -> store.Lease:
+        return self.call("Store/RenewLease", store.LeaseRef(id=lease), timeout=timeout)
 
-    def get_object(self, target: objects.ObjectRef, **fields: Any) -> Any:
+    def revoke_lease(self, lease: int, *, request_id: str | None = None, timeout: float | None = None) -> store.RevokeLeaseResponse:
+        return self.call("Store/RevokeLease", store.LeaseRef(id=lease), request_id, timeout=timeout)
+
+    def discover(self, *, timeout: float | None = None) -> list[objects.Resource]:
+        return list(self.call("Objects/Discover", objects.DiscoverRequest(), timeout=timeout).resources)
+
+    def get_object(self, target: objects.ObjectRef, *, timeout: float | None = None, **fields: Any) -> Any:
         """Here and below, `fields` are further fields of the call's request."""
-        return self._object("Get", objects.GetObjectRequest(target=target, **fields))
+        return self._object("Get", objects.GetObjectRequest(target=target, **fields), None, timeout)
 
-    def list_objects(self, target: objects.ObjectRef, **fields: Any) -> tuple[list[Any], str]:
+    def list_objects(self, target: objects.ObjectRef, *, timeout: float | None = None, **fields: Any) -> tuple[list[Any], str]:
         """The objects of all pages, and their resource version."""
         request = objects.ListObjectsRequest(target=target, **fields)
         found: list[Any] = []
+        begun = time.monotonic()
         while True:
-            page = self.call("Objects/List", request)
+            page = self.call("Objects/List", request, timeout=None if timeout is None else begun + timeout - time.monotonic())
             found.extend(json.loads(item.json) for item in page.items)
             if not page.continue_token:
                 return found, page.resource_version
             request.continue_token = page.continue_token
 
-    def create_object(self, target: objects.ObjectRef, body: Any, request_id: str | None = None, **fields: Any) -> Any:
-        return self._object("Create", objects.WriteObjectRequest(target=target, json=json.dumps(body).encode(), **fields), request_id)
+    def create_object(
+        self, target: objects.ObjectRef, body: Any, request_id: str | None = None, *, timeout: float | None = None, **fields: Any
+    ) -> Any:
+        request = objects.WriteObjectRequest(target=target, json=json.dumps(body).encode(), **fields)
+        return self._object("Create", request, request_id, timeout)
 
-    def update_object(self, target: objects.ObjectRef, body: Any, request_id: str | None = None, **fields: Any) -> Any:
-        return self._object("Update", objects.WriteObjectRequest(target=target, json=json.dumps(body).encode(), **fields), request_id)
+    def update_object(
+        self, target: objects.ObjectRef, body: Any, request_id: str | None = None, *, timeout: float | None = None, **fields: Any
+    ) -> Any:
+        request = objects.WriteObjectRequest(target=target, json=json.dumps(body).encode(), **fields)
+        return self._object("Update", request, request_id, timeout)
 
-    def patch_object(self, target: objects.ObjectRef, patch: Any, request_id: str | None = None, **fields: Any) -> Any:
-        return self._object("Patch", objects.PatchObjectRequest(target=target, patch=json.dumps(patch).encode(), **fields), request_id)
+    def patch_object(
+        self, target: objects.ObjectRef, patch: Any, request_id: str | None = None, *, timeout: float | None = None, **fields: Any
+    ) -> Any:
+        request = objects.PatchObjectRequest(target=target, patch=json.dumps(patch).encode(), **fields)
+        return self._object("Patch", request, request_id, timeout)
 
-    def delete_object(self, target: objects.ObjectRef, request_id: str | None = None, **fields: Any) -> Any:
-        return self._object("Delete", objects.DeleteObjectRequest(target=target, **fields), request_id)
+    def delete_object(
+        self, target: objects.ObjectRef, request_id: str | None = None, *, timeout: float | None = None, **fields: Any
+    ) -> Any:
+        request = objects.DeleteObjectRequest(target=target, **fields)
+        return self._object("Delete", request, request_id, timeout)
 
-    def delete_collection(self, target: objects.ObjectRef, request_id: str | None = None, **fields: Any) -> int:
-        return int(self.call("Objects/DeleteCollection", objects.DeleteCollectionRequest(target=target, **fields), request_id).deleted)
+    def delete_collection(
+        self, target: objects.ObjectRef, request_id: str | None = None, *, timeout: float | None = None, **fields: Any
+    ) -> int:
+        request = objects.DeleteCollectionRequest(target=target, **fields)
+        return int(self.call("Objects/DeleteCollection", request, request_id, timeout=timeout).deleted)
 
-    def watch_objects(self, target: objects.ObjectRef, resource_version: str = "0", **fields: Any) -> Iterator[tuple[str, Any]]:
+    def watch_objects(self, target: objects.ObjectRef, resource_version: str = "0", **fields: Any) -> Watch[tuple[str, Any]]:
         """Type and object of each change after a version. By default all objects come first, and one BOOKMARK ends them."""
         request = objects.WatchObjectsRequest(target=target, resource_version=resource_version or "0", **fields)
 
@@ -121,7 +171,50 @@ class Client(Connection):
                     yield from held
                     held.clear()
 
-        return self._resume("Objects/Watch", request, read)
+        cancellation = Cancellation()
+        return Watch(self._resume("Objects/Watch", request, read, cancellation), cancellation)
 
-    def _object(self, method: str, request: Any, request_id: str | None = None) -> Any:
-        return json.loads(self.call(f"Objects/{method}", request, request_id).json)
+    def _object(self, method: str, request: Any, request_id: str | None, timeout: float | None) -> Any:
+        return json.loads(self.call(f"Objects/{method}", request, request_id, timeout=timeout).json)
+
+    def _watch(self, keys: store.KeyRange, after: int | None) -> Watch[store.Event]:
+        if after is None:
+            after = self.call("Store/Get", store.GetRequest(key=b"\0")).revision
+        cancellation = Cancellation()
+        return Watch(chain.from_iterable(self._revisions(keys, after, cancellation)), cancellation)
+
+    def _revisions(self, keys: store.KeyRange, after: int, cancellation: Cancellation) -> Iterator[list[store.Event]]:
+        """Events in batches of whole revisions."""
+        request = store.WatchRequest(keys=keys, after=after)
+
+        def read(messages: Iterator[store.WatchResponse]) -> Iterator[list[store.Event]]:
+            # A revision is held back until it is whole: a new stream would repeat it from its beginning.
+            held: list[store.Event] = []
+            for message in messages:
+                held.extend(message.events)
+                request.after = max(request.after, message.progress)
+                yield [event for event in held if event.entry.mod_revision <= request.after]
+                held = [event for event in held if event.entry.mod_revision > request.after]
+
+        return self._resume("Store/Watch", request, read, cancellation)
+
+    def _leaders(self, keys: store.KeyRange, cancellation: Cancellation) -> "Iterator[store.Entry | None]":
+        """The oldest entry of a range after each batch of changes. It lists the range again after a compaction."""
+
+        def read(pages: Iterator[store.ListResponse]) -> Iterator[list[store.ListResponse]]:
+            yield list(pages)
+
+        while pages := next(self._resume("Store/List", store.ListRequest(keys=keys), read, cancellation), None):
+            candidates = {entry.key: entry for page in pages for entry in page.entries}
+            yield oldest(candidates.values())
+            try:
+                for events in self._revisions(keys, pages[0].revision, cancellation):
+                    for event in events:
+                        if event.kind == event.DELETE:
+                            candidates.pop(event.entry.key, None)
+                        else:
+                            candidates[event.entry.key] = event.entry
+                    yield oldest(candidates.values())
+            except grpc.RpcError as error:
+                if error.code() != grpc.StatusCode.OUT_OF_RANGE:
+                    raise

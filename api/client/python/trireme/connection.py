@@ -5,19 +5,27 @@ import random
 import threading
 import time
 import uuid
+import weakref
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, NoReturn, Self, TypeVar
 
 import grpc
 from google.protobuf import descriptor_pool, message_factory
 
+from .cancellation import Cancellation
 from .config import Config, ConfigError
+from .errors import Cancelled, NotSent, OutcomeUnknown, TimedOut, UntrustedServer
 
 T = TypeVar("T")
 Code = grpc.StatusCode
-# The first attempt leaves a silent master after this. Each timeout doubles it, so that slow calls end too.
+# The first attempt leaves a silent master after this. It doubles when all masters were silent, so that slow calls end too.
 ATTEMPT_SECONDS = 5.0
+# The same for leases, which may last only 2 s, and for callers whose timeouts are shorter than an attempt.
+SILENCE_SECONDS = 1.0
+# A call for a lease has time for this many attempts: two silent masters of five, an election, and a success.
+LEASE_ATTEMPTS = 4
+LEASE_CALLS = {"Store/GrantLease", "Store/RenewLease", "Store/RevokeLease"}
 # The longest pause between attempts: about an election.
 PAUSE_SECONDS = 0.3
 CHANNEL_OPTIONS = [
@@ -33,14 +41,8 @@ CHANNEL_OPTIONS = [
 WRITES = {"Txn", "GrantLease", "RevokeLease", "Create", "Update", "Patch", "Delete", "DeleteCollection"}
 # A master gives these before it looks up the id, so they say nothing about an earlier attempt.
 INCONCLUSIVE = {Code.UNAUTHENTICATED, Code.PERMISSION_DENIED, Code.UNIMPLEMENTED, Code.INTERNAL}
-
-
-class OutcomeUnknown(Exception):
-    """A write may have been applied. Unless `request_id` is None, send it again with that id to learn the outcome."""
-
-    def __init__(self, details: str, request_id: str | None) -> None:
-        super().__init__(f"the write may have been applied: {details}")
-        self.request_id = request_id
+# gRPC reports a certificate that it rejects only in the text of its error.
+CERTIFICATE_FAILURES = ("CERTIFICATE_VERIFY_FAILED", "Hostname Verification Check failed", "is not in peer certificate")
 
 
 def trailer(error: Any, name: str) -> Any:
@@ -55,17 +57,79 @@ def is_transient(error: Any) -> bool:
     return is_throttled or error.code() in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.UNKNOWN, Code.CANCELLED)
 
 
+class Channel:
+    """A connection to one master. After a failover its watches move at once, and it closes when its last call has ended."""
+
+    def __init__(self, config: Config, master: str) -> None:
+        options: list[tuple[str, int | str]] = [*CHANNEL_OPTIONS]
+        if config.server_name:
+            options.append(("grpc.ssl_target_name_override", config.server_name))
+        if config.proxy_url:
+            options.append(("grpc.http_proxy", config.proxy_url))
+        self.grpc = grpc.secure_channel(master, grpc.ssl_channel_credentials(config.ca, config.key, config.certificate), options)
+        self.abandoned = Cancellation()
+        # The start of the first attempt that timed out since the last response.
+        self.silent_since: float | None = None
+
+
+class Delivery:
+    """How far the attempts of one call got, which decides its error."""
+
+    def __init__(self, masters: int, is_write: bool = False) -> None:
+        self._masters = masters
+        self._is_write = is_write
+        self._attempt_sent = threading.Event()
+        self._rejected_certificates = 0
+        self._connect_failure = "no connection in time"
+        # Of the last attempt that was sent.
+        self._sent_error: Any = None
+        self.may_be_applied = False
+
+    def begin_attempt(self) -> Any:
+        """Returns empty credentials for the attempt. gRPC asks for them once it is connected, and before it sends anything."""
+        sent = self._attempt_sent = threading.Event()
+
+        def provide(_context: object, done: Callable[[tuple[()], None], None]) -> None:
+            sent.set()
+            done((), None)
+
+        return grpc.metadata_call_credentials(provide)
+
+    def record(self, error: Any) -> None:
+        """Records a transient error. Raises UntrustedServer once each master had its turn: one bad certificate fails no call."""
+        if self._attempt_sent.is_set():
+            self._sent_error = error
+            self._rejected_certificates = 0
+            self.may_be_applied |= self._is_write and trailer(error, "trireme-applied") != "no"
+        elif error.code() != Code.DEADLINE_EXCEEDED:
+            self._connect_failure = error.details()
+            self._rejected_certificates += any(text in error.details() for text in CERTIFICATE_FAILURES)
+            if self._rejected_certificates >= self._masters:
+                raise UntrustedServer(f"check the CA and the server's name: {error.details()}") from error
+
+    def give_up(self, request_id: str | None) -> NoReturn:
+        error = self._sent_error
+        if error is None:
+            raise NotSent(f"no master could be reached: {self._connect_failure}")
+        if self.may_be_applied:
+            raise OutcomeUnknown(error.details(), request_id) from error
+        if error.code() in (Code.DEADLINE_EXCEEDED, Code.CANCELLED):
+            raise TimedOut(error.details()) from error
+        raise error
+
+
 class Connection:
-    """Safe for threads. A call ends within `timeout` seconds; a master's refusal is a grpc.RpcError."""
+    """Safe for threads. A call ends within `timeout` seconds, unless it has its own. A master's refusal is a grpc.RpcError."""
 
     def __init__(self, config: Config | None = None, timeout: float = 60.0) -> None:
         self._config = config or Config.from_environment()
         if not self._config.masters:
             raise ConfigError("masters must not be empty")
-        self._timeout = timeout
+        self.timeout = timeout
         self._lock = threading.Lock()
         self._is_closed = False
         self._master = random.randrange(len(self._config.masters))
+        self._open_channels: weakref.WeakSet[Channel] = weakref.WeakSet()
         self._channel = self._connect()
 
     def __enter__(self) -> Self:
@@ -75,72 +139,127 @@ class Connection:
         self.close()
 
     def close(self) -> None:
+        """Ends all calls and watches."""
         with self._lock:
             self._is_closed = True
-            self._channel.close()
+            for channel in self._open_channels:
+                channel.grpc.close()
 
-    def call(self, method: str, request: Any, request_id: str | None = None) -> Any:
+    def call(self, method: str, request: Any, request_id: str | None = None, *, timeout: float | None = None) -> Any:
         """Makes a call of Store or Objects, such as "Store/Txn". A stream is returned as a list. Writes get an id by default."""
+        if request_id and not (request_id.isascii() and request_id.isprintable()):
+            raise ValueError("a request id must be printable ASCII")
+        timeout = self.timeout if timeout is None else timeout
+        if timeout <= 0:
+            raise TimedOut("the timeout passed before the call")
+
         is_write = method.partition("/")[2] in WRITES
         key = (request_id or uuid.uuid4().hex) if is_write else None
-        deadline = time.monotonic() + self._timeout
-        limit = ATTEMPT_SECONDS
-        may_be_applied = False
-        while True:
+        deadline = time.monotonic() + timeout
+        limit = min(SILENCE_SECONDS, timeout / LEASE_ATTEMPTS) if method in LEASE_CALLS else ATTEMPT_SECONDS
+        delivery = Delivery(len(self._config.masters), is_write)
+        timeouts = 0
+        while (begun := time.monotonic()) < deadline and (key or not delivery.may_be_applied):
             channel = self._channel
             try:
-                response = self._send(channel, method, request, key, min(limit, deadline - time.monotonic()))
-                return list(response) if isinstance(response, grpc.Call) else response
-            except grpc.RpcError as error:
-                if error.code() == Code.UNIMPLEMENTED and key and not request_id and not may_be_applied:
-                    # The cluster has masters of an earlier release.
-                    key = None
-                    limit = self._timeout
-                    continue
-                if is_transient(error):
-                    may_be_applied |= is_write and trailer(error, "trireme-applied") != "no"
-                    limit *= 2 if error.code() == Code.DEADLINE_EXCEEDED else 1
-                    self._fail_over(channel)
-                    if time.monotonic() < deadline and (key or not may_be_applied):
-                        continue
-                if may_be_applied and (is_transient(error) or error.code() in INCONCLUSIVE):
-                    raise OutcomeUnknown(error.details(), key) from error
+                response, failure = self._attempt(channel, method, request, delivery, key, min(limit, deadline - begun))
+            except (Cancelled, UntrustedServer, OSError) as error:
+                if delivery.may_be_applied:
+                    raise OutcomeUnknown(str(error), key) from error
                 raise
 
-    def _resume(self, method: str, request: Any, read: Callable[[Iterator[Any]], Iterator[T]]) -> Iterator[T]:
-        """Opens a stream again whenever it ends. `read` keeps the position in the request."""
-        while True:
+            if failure is None:
+                return response
+            if delivery.may_be_applied and failure.code() in INCONCLUSIVE and not is_transient(failure):
+                raise OutcomeUnknown(failure.details(), key) from failure
+            if failure.code() == Code.UNIMPLEMENTED and key and not request_id:
+                # The cluster has masters of an earlier release.
+                key = None
+                limit = timeout
+            elif not is_transient(failure):
+                raise failure
+            elif time.monotonic() >= deadline:
+                self._note_silence(channel, begun)
+            elif failure.code() == Code.DEADLINE_EXCEEDED and time.monotonic() - begun >= limit / 2:
+                # This attempt has waited, so the next needs no pause.
+                self._fail_over(channel)
+                timeouts += 1
+                limit *= 2 if timeouts % len(self._config.masters) == 0 else 1
+            else:
+                if failure.code() != Code.RESOURCE_EXHAUSTED:
+                    self._fail_over(channel)
+                time.sleep(max(0, min(random.uniform(0, PAUSE_SECONDS), deadline - time.monotonic())))
+        delivery.give_up(key)
+
+    def _attempt(self, channel: Channel, method: str, request: Any, delivery: Delivery, key: str | None, timeout: float) -> tuple[Any, Any]:
+        """Returns the response or gRPC's error. Raises the errors of this process."""
+        try:
+            response = self._send(channel, method, request, delivery, key, timeout)
+            if isinstance(response, grpc.Call):
+                response = list(response)
+        except Cancelled:
+            raise
+        except grpc.RpcError as error:
+            if is_transient(error):
+                delivery.record(error)
+            return None, error
+        channel.silent_since = None
+        return response, None
+
+    def _resume(self, method: str, request: Any, read: Callable[[Iterator[Any]], Iterator[T]], cancellation: Cancellation) -> Iterator[T]:
+        """Opens a stream again whenever it ends, until it is cancelled. `read` keeps the position in the request."""
+        delivery = Delivery(len(self._config.masters))
+        while not cancellation.event.is_set():
             channel = self._channel
-            stream = self._send(channel, method, request, None, None)
             try:
-                yield from read(stream)
+                stream = self._send(channel, method, request, delivery, None, None)
+            except Cancelled:
+                return
+            try:
+                with cancellation.register(stream.cancel), channel.abandoned.register(stream.cancel):
+                    yield from read(stream)
             except grpc.RpcError as error:
                 if not is_transient(error):
                     raise
+                delivery.record(error)
             finally:
                 stream.cancel()
-            self._fail_over(channel)
+            if not cancellation.event.is_set():
+                self._fail_over(channel)
+                cancellation.event.wait(random.uniform(0, PAUSE_SECONDS))
 
-    def _send(self, channel: Any, method: str, request: Any, key: str | None, timeout: float | None) -> Any:
+    def _send(self, channel: Channel, method: str, request: Any, delivery: Delivery, key: str | None, timeout: float | None) -> Any:
         descriptor = descriptor_pool.Default().FindMethodByName(f"trireme.v1.{method.replace('/', '.')}")
         encode = message_factory.GetMessageClass(descriptor.input_type).SerializeToString
         decode = message_factory.GetMessageClass(descriptor.output_type).FromString
-        send = (channel.unary_stream if descriptor.server_streaming else channel.unary_unary)(f"/trireme.v1.{method}", encode, decode)
+        stub = channel.grpc.unary_stream if descriptor.server_streaming else channel.grpc.unary_unary
         metadata = [("idempotency-key", key)] if key else []
         if token := self._config.token:
             metadata.append(("authorization", f"Bearer {token.read_text().strip() if isinstance(token, Path) else token}"))
         # Masters of earlier releases would ignore the id, but they refuse gzip.
-        return send(request, timeout=timeout, metadata=metadata, compression=grpc.Compression.Gzip if key else None)
+        compression = grpc.Compression.Gzip if key else None
+        try:
+            send = stub(f"/trireme.v1.{method}", encode, decode)
+            return send(request, timeout=timeout, metadata=metadata, compression=compression, credentials=delivery.begin_attempt())
+        except ValueError:
+            if self._is_closed:
+                raise Cancelled("the client is closed") from None
+            raise
 
-    def _connect(self) -> Any:
-        config = self._config
-        credentials = grpc.ssl_channel_credentials(config.ca, config.key, config.certificate)
-        return grpc.secure_channel(config.masters[self._master % len(config.masters)], credentials, CHANNEL_OPTIONS)
+    def _connect(self) -> Channel:
+        channel = Channel(self._config, self._config.masters[self._master % len(self._config.masters)])
+        self._open_channels.add(channel)
+        return channel
 
-    def _fail_over(self, failed: Any) -> None:
+    def _note_silence(self, channel: Channel, since: float) -> None:
+        """A caller's timeout counts against a master only if that answers no other call either."""
+        since = channel.silent_since = channel.silent_since or since
+        if time.monotonic() - since >= SILENCE_SECONDS:
+            self._fail_over(channel)
+
+    def _fail_over(self, failed: Channel) -> None:
         with self._lock:
             if self._channel is failed and not self._is_closed:
-                # The old channel closes when its last call has ended.
                 self._master += 1
                 self._channel = self._connect()
-        time.sleep(random.uniform(0, PAUSE_SECONDS))
+        failed.abandoned.cancel()

@@ -1,0 +1,55 @@
+"""The client's own errors. Only after OutcomeUnknown may a write have been applied."""
+# mypy: disable-error-code="import-untyped, import-not-found, misc"
+
+import grpc
+
+
+class OutcomeUnknown(Exception):
+    """A write may have been applied. Unless `request_id` is None, send it again with that id to learn the outcome."""
+
+    def __init__(self, details: str, request_id: str | None) -> None:
+        super().__init__(f"the write may have been applied: {details}")
+        self.request_id = request_id
+
+
+class LocalError(grpc.RpcError):
+    """An error with the methods of a master's refusal, so that one handler can take both."""
+
+    _code = grpc.StatusCode.UNAVAILABLE
+
+    def code(self) -> grpc.StatusCode:
+        return self._code
+
+    def details(self) -> str:
+        return str(self)
+
+    def trailing_metadata(self) -> tuple[()]:
+        return ()
+
+
+class NotSent(LocalError):
+    """The request never left this process: no master could be reached."""
+
+
+class UntrustedServer(NotSent):
+    """The masters' certificates do not match the CA or the server name."""
+
+
+class TimedOut(LocalError, TimeoutError):
+    """The caller's timeout passed."""
+
+    _code = grpc.StatusCode.DEADLINE_EXCEEDED
+
+
+class Cancelled(LocalError):
+    """The caller closed the client."""
+
+    _code = grpc.StatusCode.CANCELLED
+
+
+class SessionEnded(Exception):
+    """The session was closed, or its lease was revoked or not renewed in time."""
+
+
+class LockLost(Exception):
+    """Another client deleted the key with which this one waited for a lock."""

@@ -1,0 +1,202 @@
+"""Sessions, and their locks and elections: docs/reference/client-libraries.md."""
+# mypy: disable-error-code="import-untyped, import-not-found"
+
+import threading
+import time
+import uuid
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from functools import partial
+from typing import Self
+
+import grpc
+
+from .cancellation import Cancellation
+from .client import Client, encoded
+from .connection import PAUSE_SECONDS
+from .errors import Cancelled, LockLost, OutcomeUnknown, SessionEnded, TimedOut
+from .v1 import store_pb2 as store
+
+# Two thirds of the TTL remain for a renewal to find a master that serves.
+RENEWALS_PER_TTL = 3
+# An OSError comes from a token's file.
+FAILURES = (grpc.RpcError, OutcomeUnknown, OSError)
+
+
+def is_lease_gone(error: BaseException) -> bool:
+    return isinstance(error, grpc.RpcError) and error.code() == grpc.StatusCode.NOT_FOUND
+
+
+class Session:
+    """A lease that a thread renews. It ends one TTL after its last acknowledged renewal was sent: before the lease can expire.
+
+    with trireme.Session(client, ttl_seconds=10) as session:
+        client.put("/workers/a", "ready", lease=session.lease)
+        session.wait()
+    """
+
+    def __init__(self, client: Client, ttl_seconds: int = 10, *, timeout: float | None = None) -> None:
+        self._client = client
+        self._ended = Cancellation()
+        self._mutex = threading.Lock()
+        begun = time.monotonic()
+        lease = client.grant_lease(ttl_seconds, timeout=timeout)
+        self.lease: int = lease.id
+        self._ttl: int = lease.ttl_seconds
+
+        # The grant may have spent more than a TTL on finding a master.
+        self._renewed_at = time.monotonic()
+        client.renew_lease(self.lease, timeout=None if timeout is None else begun + timeout - self._renewed_at)
+        threading.Thread(target=self._keep_alive, name="trireme-session", daemon=True).start()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def is_alive(self) -> bool:
+        """Reads the clock, so the answer is right just after a pause of this process too."""
+        with self._mutex:
+            return self._remaining() > 0 and not self._ended.event.is_set()
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """Waits for the end of the session, and returns whether it has ended."""
+        self._ended.event.wait(timeout)
+        return not self.is_alive()
+
+    def close(self) -> None:
+        """Ends the session and revokes its lease, which releases its locks. If that fails, the lease expires."""
+        self._ended.cancel()
+        with suppress(*FAILURES):
+            self._client.revoke_lease(self.lease, timeout=min(self._remaining(), self._client.timeout))
+
+    def lock(self, name: str | bytes, *, timeout: float | None = None) -> "Lock":
+        """Waits for a lock, by default for as long as the session lives. Locks are not reentrant.
+
+        with session.lock("/locks/report", timeout=30) as lock:
+            client.txn(compares=[lock.guard()], then=[{"put": {"key": b"/report", "value": b"done"}}])
+        """
+        return self.campaign(name, b"", timeout=timeout)
+
+    def campaign(self, name: str | bytes, value: str | bytes, *, timeout: float | None = None) -> "Lock":
+        """Waits to lead an election. Others see `value` by Client.leader and Client.observe. Release the result to resign.
+
+        with session.campaign("/elections/scheduler", "host-a"):
+            while not session.wait(1):
+                schedule()
+        """
+        self._check_alive()
+        deadline = None if timeout is None else time.monotonic() + timeout
+        request_id = uuid.uuid4().hex
+        key = encoded(name) + f"/{self.lease:x}-{request_id}".encode()
+        enqueue = partial(self._client.txn, request_id, then=[{"put": {"key": key, "value": encoded(value), "lease": self.lease}}])
+        dequeue = partial(self._client.delete, key)
+        try:
+            revision = enqueue(timeout=timeout).revision
+        except grpc.RpcError as error:
+            if is_lease_gone(error):
+                self._ended.cancel()
+            self._check_alive()
+            raise
+        except BaseException as error:
+            # The put could arrive after the deletion. Once its id has an outcome, it cannot be applied again.
+            self._retry_in_background(enqueue, dequeue)
+            if isinstance(error, OutcomeUnknown):
+                self._check_alive()
+                raise TimedOut(f"no master confirmed the request for {name!r}") from error
+            raise
+
+        try:
+            return self._wait_until_first(name, key, revision, deadline)
+        except BaseException:
+            self._retry_in_background(dequeue)
+            raise
+
+    def _wait_until_first(self, name: str | bytes, key: bytes, revision: int, deadline: float | None) -> "Lock":
+        with self._client.observe(name) as leaders, self._ended.register(leaders.close), ExitStack() as cleanup:
+            if deadline is not None:
+                timer = threading.Timer(deadline - time.monotonic(), leaders.close)
+                cleanup.callback(timer.cancel)
+                timer.start()
+            for leader in leaders:
+                self._check_alive()
+                if leader is None or leader.create_revision > revision:
+                    raise LockLost(f"{key!r} was deleted")
+                if leader.key == key:
+                    return Lock(self, key, leader.create_revision)
+
+        self._check_alive()
+        if deadline is not None and time.monotonic() >= deadline:
+            raise TimedOut(f"timed out waiting for {name!r}")
+        raise Cancelled("the client is closed")
+
+    def _release(self, key: bytes, timeout: float | None) -> None:
+        if not self.is_alive():
+            return
+        try:
+            self._client.delete(key, timeout=timeout)
+        except BaseException:
+            self._retry_in_background(partial(self._client.delete, key))
+            raise
+
+    def _retry_in_background(self, *steps: Callable[[], object]) -> None:
+        """Repeats each step until it succeeds. A forgotten key would block its lock for as long as the session lives."""
+
+        def run() -> None:
+            for step in steps:
+                while self.is_alive():
+                    with suppress(*FAILURES):
+                        step()
+                        break
+                    self.wait(PAUSE_SECONDS)
+
+        threading.Thread(target=run, name="trireme-release", daemon=True).start()
+
+    def _keep_alive(self) -> None:
+        try:
+            while not self.wait(self._renewed_at + self._ttl / RENEWALS_PER_TTL - time.monotonic()):
+                sent_at = time.monotonic()
+                try:
+                    self._client.renew_lease(self.lease, timeout=self._remaining())
+                except FAILURES as error:
+                    if is_lease_gone(error) or isinstance(error, Cancelled):
+                        return
+                    self.wait(min(PAUSE_SECONDS, self._remaining()))
+                    continue
+                with self._mutex:
+                    # A late acknowledgement does not revive the session.
+                    if self._remaining() > 0:
+                        self._renewed_at = sent_at
+        finally:
+            self._ended.cancel()
+
+    def _remaining(self) -> float:
+        return self._renewed_at + self._ttl - time.monotonic()
+
+    def _check_alive(self) -> None:
+        if not self.is_alive():
+            raise SessionEnded(f"the session of lease {self.lease:x} has ended")
+
+
+class Lock:
+    """A held lock, or the leadership of an election. `token` is its fencing token: each later holder has a greater one."""
+
+    def __init__(self, session: Session, key: bytes, token: int) -> None:
+        self._session = session
+        self.key = key
+        self.token = token
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
+
+    def guard(self) -> store.Compare:
+        """A condition for a transaction, which is true only while this lock is held."""
+        return store.Compare(keys={"start": self.key}, create_revision=self.token)
+
+    def release(self, *, timeout: float | None = None) -> None:
+        """Releases the lock. After an error the session keeps trying in the background."""
+        self._session._release(self.key, timeout)

@@ -1,0 +1,37 @@
+"""The iterator of a watch."""
+
+from collections.abc import Iterator
+from typing import Self, TypeVar
+
+from .cancellation import Cancellation
+
+T = TypeVar("T")
+
+
+class Watch(Iterator[T]):
+    """Changes, until the watch or its client is closed.
+
+    with client.watch("/jobs/") as events:
+        threading.Timer(60, events.close).start()
+        for event in events:
+            print(event.entry.key)
+    """
+
+    def __init__(self, items: Iterator[T], cancellation: Cancellation) -> None:
+        self._items = items
+        self._cancellation = cancellation
+
+    def __next__(self) -> T:
+        if self._cancellation.event.is_set():
+            raise StopIteration
+        return next(self._items)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Ends the iteration, also in another thread that waits for a change."""
+        self._cancellation.cancel()
