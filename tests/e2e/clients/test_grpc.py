@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 import grpc
+import trireme
 from trireme import Client, Config, ConfigError, ref
 from trireme.v1 import cluster_pb2 as cluster
 from trireme.v1 import maintenance_pb2 as maintenance
@@ -406,6 +407,39 @@ class Objects(Case):
         (directory / "token").write_text("rotated")
         self.fails("UNAUTHENTICATED", robot.discover)
         self.assertRaises(ConfigError, Config.from_kubeconfig, directory / "token")
+
+
+class Library(Case):
+    """A sample of tests/clients/scenarios.py."""
+
+    def test_a_lock_passes_on_and_fences_its_last_holder(self) -> None:
+        first, second = (self.enterContext(trireme.Session(CLIENT, 600)) for _ in range(2))
+        old = first.lock(self.id)
+        self.assertRaises((trireme.TimedOut, trireme.NotSent), second.lock, self.id, timeout=0.2)
+        first.close()
+        with second.campaign(self.id, "second", timeout=SECONDS) as new:
+            self.assertLess(old.token, new.token)
+            self.assertEqual([CLIENT.txn(compares=[lock.guard()]).succeeded for lock in (old, new)], [False, True])
+            self.assertEqual(CLIENT.leader(self.id).value, b"second")
+        self.assertRaises(trireme.SessionEnded, first.lock, self.id)
+
+    def test_a_write_that_was_never_sent_says_so(self) -> None:
+        silent = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        with Client(dataclasses.replace(CONFIG, masters=[f"127.0.0.1:{silent.getsockname()[1]}"])) as client:
+            self.assertRaises(trireme.NotSent, client.put, self.key, "", timeout=0.1)
+        self.assertRaises(trireme.Cancelled, client.put, self.key, "")
+        for wrong in ({"ca": CONFIG.certificate}, {"server_name": "other.invalid"}):
+            with Client(dataclasses.replace(CONFIG, **wrong)) as client:
+                self.assertRaises(trireme.UntrustedServer, client.put, self.key, "")
+
+    def test_a_watch_ends_when_it_or_its_client_is_closed(self) -> None:
+        with ThreadPoolExecutor() as pool, Client(CONFIG) as client:
+            watches = [client.watch(self.key) for _ in range(2)]
+            readers = [pool.submit(list, watch) for watch in watches]
+            for closed, reader in zip((watches[0], client), readers, strict=True):
+                CLIENT.put("/elsewhere", "")
+                closed.close()
+                self.assertEqual(reader.result(SECONDS), [])
 
 
 def crc32c(data: bytes) -> int:

@@ -25,6 +25,7 @@ async fn grpc_api_serves_at_every_master_through_a_failover() -> Result<()> {
     objects_are_read_but_not_written(&all).await?;
     anonymous_clients_are_refused(&cluster).await?;
     connects_from_a_kubeconfig_or_a_service_account(&cluster).await?;
+    lock_passes_on_and_fences_its_last_holder(&all).await?;
     watch_resumes_at_another_master(&cluster, &all).await
 }
 
@@ -50,6 +51,33 @@ async fn reads_and_writes(cluster: &Cluster, all: &Client) -> Result<()> {
     let floor = all.compact(second).await?;
     assert!(matches!(all.compact(second).await, Err(Error::Compacted { floor: at }) if at == floor));
     assert!(matches!(all.get("/app/a", Freshness::Exact(first)).await, Err(Error::Compacted { .. })));
+    Ok(())
+}
+
+async fn lock_passes_on_and_fences_its_last_holder(all: &Client) -> Result<()> {
+    // Locks need request ids, which a new cluster takes once its masters have agreed on their feature level.
+    let probe = all.with_request_id("probe")?;
+    let settled = async {
+        while probe.delete("/lock").await.is_err() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), settled).await?;
+
+    let first = all.session(600).await?;
+    let second = all.session(600).await?;
+    let old = first.lock("/lock").await?;
+    assert!(tokio::time::timeout(Duration::from_millis(200), second.lock("/lock")).await.is_err());
+    first.close().await;
+    assert!(matches!(first.lock("/lock").await, Err(Error::SessionEnded)));
+
+    let new = tokio::time::timeout(Duration::from_secs(60), second.lock("/lock")).await??;
+    assert!(old.token() < new.token());
+    for (lock, is_held) in [(&old, false), (&new, true)] {
+        let txn = v1::TxnRequest { compares: vec![lock.guard()], ..Default::default() };
+        assert_eq!(all.txn(txn).await?.succeeded, is_held);
+    }
+    second.close().await;
     Ok(())
 }
 

@@ -196,5 +196,6 @@ fn go_library_has_the_current_protos_and_counts_exactly() -> Result<()> {
     let cluster = settled_cluster()?;
     let objects = client_of(&cluster, folder.path().join("objects")).stderr(Stdio::inherit()).output()?;
     assert_eq!(String::from_utf8(objects.stdout)?, "ADDED\nBOOKMARK\nDELETED\n");
+    assert!(client_of(&cluster, "go").args(["test", "-count=1", "-vet=off"]).current_dir(&module).status()?.success());
     count_while_masters_die(&cluster, &mut client_of(&cluster, folder.path().join("counter")))
 }
