@@ -22,11 +22,22 @@ pub struct Args {
     /// How long to wait for an answer: 2s, or milliseconds.
     #[arg(long, default_value_t = 2000, value_name = "TIME", value_parser = api_duration::flag::milliseconds::<u64>)]
     timeout_ms: u64,
+    /// Check etcd's API instead, at a client or metrics address without TLS.
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "ca")]
+    etcd: Option<String>,
 }
 
 /// Runs the command.
 pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
+        if let Some(address) = &args.etcd {
+            if !readiness::etcd_healthy(address, Duration::from_millis(args.timeout_ms)).await? {
+                bail!("http://{address}/health does not answer with 200");
+            }
+            say!("ready");
+            return Ok(());
+        }
+
         let (ca_pem, servers) = match &args.ca {
             Some(ca) if args.access.servers.is_empty() => (read_file(ca)?, vec!["127.0.0.1:6443".to_owned()]),
             Some(ca) => (read_file(ca)?, args.access.servers),

@@ -22,6 +22,14 @@ pub fn ready(address: SocketAddr, tls: &Arc<ClientConfig>, limit: Duration) -> B
     Box::pin(async move { Probe::new(address, tls.clone()).get("/readyz", limit).await.is_some() })
 }
 
+/// Whether etcd's API at `address`, without TLS, answers `/health` with 200 within `limit`.
+pub fn etcd_healthy(address: &str, limit: Duration) -> BoxFuture<'_, Result<bool>> {
+    Box::pin(async move {
+        let mut probe = Probe { route: Route::direct(address.parse()?, None), connection: None };
+        Ok(probe.get("/health", limit).await.is_some())
+    })
+}
+
 /// Asks one master again and again. It keeps its connection: a handshake costs the master more than many answers.
 #[derive(Debug)]
 pub struct Probe {
@@ -64,4 +72,31 @@ async fn exchange(mut connection: Connection, path: &str) -> Result<(Connection,
     let is_ok = response.status() == StatusCode::OK;
     let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await.map_err(|error| anyhow!(error))?;
     Ok((connection, is_ok.then(|| body.to_bytes())))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn etcd_is_healthy_only_with_200() -> Result<()> {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+        let address = listener.local_addr()?.to_string();
+        for status in [200, 503] {
+            let serve = async {
+                let mut lines = BufReader::new(listener.accept().await?.0).lines();
+                assert_eq!(lines.next_line().await?.as_deref(), Some("GET /health HTTP/1.1"));
+                lines
+                    .get_mut()
+                    .write_all(format!("HTTP/1.1 {status} \r\ncontent-length: 0\r\n\r\n").as_bytes())
+                    .await?;
+                Ok(lines)
+            };
+            let (is_healthy, _) = tokio::try_join!(etcd_healthy(&address, Duration::from_secs(60)), serve)?;
+            assert_eq!(is_healthy, status == 200);
+        }
+        Ok(())
+    }
 }
