@@ -34,7 +34,7 @@ container() { "${compose[@]}" ps --all --quiet "$1"; }
 volume() { echo "$(docker inspect -f '{{index .Config.Labels "com.docker.compose.project"}}' "$(container front)")_$1-data"; }
 members() { k get --raw /trireme/cluster; }
 leader() { members | grep -oE '"name":"m[0-9]","role":"leader","leads":true' | head -n 1 | cut -d '"' -f 4 | grep .; }
-voters() { [ "$(members | grep -oE '"voter":true,"report":\{' | wc -l)" = "$1" ]; } # so many, and all answer
+voters() { [ "$(members | grep -oE '"voter":true,"report":\{' | grep -c .)" = "$1" ]; } # so many, and all answer
 runs() { "${compose[@]}" run --rm -T "$@" 2>/dev/null; }
 
 image=${TRIREME_IMAGE:-trireme:dev}
@@ -42,11 +42,11 @@ bytes=$(docker image inspect -f '{{.Size}}' "$image")
 printf 'the image %s holds %d MB\n' "$image" $((bytes / 1000000))
 
 step "three masters, two workers, a front door"
-begun=$(date +%s%N)
+begun=$SECONDS
 "${compose[@]}" up -d
 runs kubeconfig >"$folder/kubeconfig"
 within 30 k apply -f docs/examples/web.yaml
-printf 'the first kubectl apply was through %d ms after `up` began\n' $((($(date +%s%N) - begun) / 1000000))
+printf 'the first kubectl apply was through %d s after `up` began\n' $((SECONDS - begun))
 within 30 k wait --for=condition=Ready node --all --timeout=1s
 k get nodes
 

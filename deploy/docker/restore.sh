@@ -16,7 +16,9 @@ if [[ $# != 0 && $1 != -* ]]; then
   backups=$1
   shift
   if [[ $backups != s3://* && $backups/ != /backups/* ]]; then
-    options+=(-v "$(realpath -e "$backups"):/source:ro")
+    [ -e "$backups" ] || { echo "$backups does not exist" >&2; exit 1; }
+    [[ $backups == /* ]] || backups=$(pwd -P)/$backups
+    options+=(-v "$backups:/source:ro")
     backups=/source
   fi
 fi
@@ -24,18 +26,18 @@ fi
 # The new id makes the cluster refuse old masters that return.
 flags=("--cluster-id=${TRIREME_CLUSTER_ID:-compose}-$(date +%s)")
 key=
-default_key=(--recovery-key=/volumes/authority)
+default_key=/volumes/authority
 while [ $# != 0 ]; do
   case $1 in
     --recovery-key) key=${2:?--recovery-key needs a file}; shift ;;
     --recovery-key=*) key=${1#*=} ;;
-    --without-secrets) default_key=(); flags+=("$1") ;;
+    --without-secrets) default_key=''; flags+=("$1") ;;
     *) flags+=("$1") ;;
   esac
   shift
 done
 # The key goes through standard input, because the container's user cannot read a private file.
-if [ -n "$key" ]; then flags+=(--recovery-key=-); else flags+=("${default_key[@]}"); fi
+if [ -n "$key" ]; then flags+=(--recovery-key=-); elif [ -n "$default_key" ]; then flags+=("--recovery-key=$default_key"); fi
 exec <"${key:-/dev/null}"
 
 cd "$(dirname "$0")/../.."
