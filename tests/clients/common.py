@@ -43,6 +43,12 @@ def add_to_path(directory: Path) -> None:
     os.environ["PATH"] = f"{directory}:{os.environ['PATH']}"
 
 
+def plant_bug(name: str) -> None:
+    # Only the build of chaos has the planted bugs.
+    os.environ["TRIREME_BIN"] = str(Path(os.environ["TRIREME_CHAOS"]).with_name("trireme"))
+    os.environ["TRIREME_PLANTED_BUG"] = name
+
+
 def wait_for(what: str, condition: Callable[[], object]) -> None:
     deadline = time.monotonic() + WAIT_SECONDS
     failure = None

@@ -7,7 +7,7 @@ import subprocess
 from functools import partial
 from pathlib import Path
 
-import counters
+import packages
 from common import TREE, WAIT_SECONDS, run, start, tools, wait_for
 
 # The clients run with this user id, which has no route to the containers.
@@ -30,7 +30,7 @@ etcdctl = partial(run, *CLIENT, "etcdctl", "--dial-timeout=30s", "--command-time
 
 
 def install() -> None:
-    counters.install_python()
+    packages.install_python(packages.publish())
     node_tools = tools.CACHE.with_name("node-tools")
     run(TREE / "deploy/node-tools.sh", node_tools)
     run(TREE / "deploy/docker/node-context.sh", node_tools, "node-context")
@@ -67,6 +67,32 @@ def store_only() -> None:
         store("start", member)
     assert etcdctl(endpoints, "get", "--prefix", "etcd", "--keys-only").split() == ["etcd1", "etcd2", "etcd3"]
     store("down", "--volumes")
+
+
+def windows_checkout() -> None:
+    run("git", "clone", "--config=core.autocrlf=true", "repository", "windows")
+    assert "w/crlf" not in run("git", "-C", "windows", "ls-files", "--eol")
+
+
+def in_etcds_place() -> None:
+    """On new volumes as the image's user, and then on data that etcd wrote as root."""
+    for directory in ("", "/etcd", "/etcd-data", "/var/lib/etcd"):
+        options = [f"--volume={directory}", f"--env=ETCD_DATA_DIR={directory}"] if directory else []
+        run("docker", "run", "-d", "--name=etcd", "--network=host", *options, "trireme:dev", "etcd")
+        etcdctl("put", "a", "b")
+        run("docker", "rm", "--force", "--volumes", "etcd")
+
+    service = partial(compose, "--project-name=etcd", f"--file={TREE}/deploy/docker/etcd.yml")
+    service("up", "--no-start")
+    etcd = start("etcd", "etcd", "--data-dir", run("docker", "volume", "inspect", "--format={{.Mountpoint}}", "etcd_etcd-data").strip())
+    etcdctl("put", "writer", "etcd")
+    etcd.terminate()
+    etcd.wait()
+    service("up", "-d")
+    assert etcdctl("get", "writer").split() == ["writer", "etcd"]
+    container = service("ps", "--quiet").strip()
+    wait_for("the health check", lambda: run("docker", "inspect", "--format={{.State.Health.Status}}", container) == "healthy\n")
+    service("down", "--volumes")
 
 
 def voters() -> dict[str, bool]:
@@ -128,6 +154,18 @@ def three_and_five_masters() -> None:
     failovers(5)
 
 
+def users_containers() -> None:
+    """They get no master's address, and with internal-etcd.yml the member list names addresses that they reach."""
+    run("docker", "run", "-d", "--name=app", "--network=test_trireme", "trireme:dev", "etcd")
+    app = json.loads(run("docker", "inspect", "app"))[0]
+    assert int(app["NetworkSettings"]["Networks"]["test_trireme"]["IPAddress"].split(".")[-1]) >= 128
+    os.environ["COMPOSE_FILE"] += f":{TREE}/deploy/docker/internal-etcd.yml"
+    compose("--profile=five", "up", "-d")
+    inside = ["nsenter", "--net", f"--target={app['State']['Pid']}", "env", "ETCDCTL_ENDPOINTS=https://10.231.88.11:2379"]
+    wait_for("all listed members", lambda: run(*inside, "etcdctl", "endpoint", "health", "--cluster") is not None)
+    run("docker", "rm", "--force", "app")
+
+
 def real_workers() -> None:
     """A local image, which is Trireme's under another name, serves on the workers' published node ports."""
     recipe = TREE / "deploy/docker/node.Dockerfile"
@@ -152,6 +190,7 @@ def chaos() -> None:
 
 def test() -> None:
     start_engine()
-    for step in (one_container, store_only, three_and_five_masters, real_workers, chaos):
+    without_cluster = (windows_checkout, one_container, in_etcds_place, store_only)
+    for step in (*without_cluster, three_and_five_masters, users_containers, real_workers, chaos):
         step()
         print(f"{step.__name__}: passed")

@@ -2,13 +2,11 @@
 
 import os
 import re
-import shutil
-import sys
 from pathlib import Path
 
-from common import TREE, run, tools
+from common import plant_bug, run
+from packages import LANGUAGES
 
-LANGUAGES = ["python", "go", "rust"]
 KILLS = 100
 # The schedule has a kill every 4.3 s on average.
 SECONDS = 480
@@ -23,44 +21,6 @@ kubectl create token robot >/run/secrets/kubernetes.io/serviceaccount/token
 master=${TRIREME_MASTERS%%,*}
 env -i KUBERNETES_SERVICE_HOST="${master%:*}" KUBERNETES_SERVICE_PORT="${master#*:}" ./go-objects
 """
-MANIFEST = """\
-[package]
-name = "counter"
-edition = "2024"
-
-[dependencies]
-api-client = { path = "../checkout/api/client" }
-tokio = { version = "1", features = ["macros", "rt"] }
-
-[profile.dev]
-debug = false
-"""
-
-
-def install_python() -> None:
-    for name in ("client", "proto"):
-        shutil.copytree(TREE / "api" / name, name)
-    run(sys.executable, "-m", "pip", "install", "--no-deps", "--target=installed", "client/python")
-    Path("python-counter").write_text('#!/bin/sh\nPYTHONPATH=installed exec python3 client/python/examples/counter.py "$@"\n')
-    Path("python-counter").chmod(0o755)
-
-
-def install_rust() -> None:
-    Path("checkout").symlink_to(TREE)
-    Path("rust/src").mkdir(parents=True)
-    Path("rust/Cargo.toml").write_text(MANIFEST)
-    shutil.copy(TREE / "Cargo.lock", "rust")
-    shutil.copy("client/examples/counter.rs", "rust/src/main.rs")
-    target = tools.CACHE / "rust-counter"
-    run("cargo", "build", "--manifest-path=rust/Cargo.toml", f"--target-dir={target}")
-    shutil.copy(target / "debug/counter", "rust-counter")
-
-
-def install() -> None:
-    install_python()
-    install_rust()
-    for name in ("counter", "objects"):
-        run("go", "-C", "client/go", "build", "-buildvcs=false", "-o", Path(f"go-{name}").absolute(), f"./examples/{name}")
 
 
 def count(expected: str) -> int:
@@ -83,7 +43,5 @@ def test() -> None:
 
 
 def test_planted_bug() -> None:
-    # Only the build of chaos has the planted bugs.
-    os.environ["TRIREME_BIN"] = str(Path(os.environ["TRIREME_CHAOS"]).with_name("trireme"))
-    os.environ["TRIREME_PLANTED_BUG"] = "RequestIdForgotten"
+    plant_bug("RequestIdForgotten")
     count("but the watch saw")

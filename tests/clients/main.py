@@ -17,15 +17,21 @@ from pathlib import Path
 import apiserver
 import compose
 import counters
+import locks
+import packages
 import postgres
+import scenarios
 from common import run
 
 # Each part's installation and test. Both start in the part's temporary directory.
 PARTS: dict[str, tuple[Callable[[], None], Callable[[], None]]] = {
     "patroni": (postgres.install, postgres.test),
     "apiserver": (apiserver.install, apiserver.test),
-    "counters": (counters.install, counters.test),
-    "planted": (counters.install, counters.test_planted_bug),
+    "counters": (packages.install, counters.test),
+    "planted": (packages.install, counters.test_planted_bug),
+    "scenarios": (scenarios.install, scenarios.test),
+    "locks": (packages.install, locks.test),
+    "planted-locks": (packages.install, locks.test_planted_bug),
     "compose": (compose.install, compose.test),
 }
 # The shell is the namespace's first process, and reaps orphans.

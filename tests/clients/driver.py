@@ -1,0 +1,36 @@
+"""A process with one client library, which runs a command for each line: TIMEOUT COMMAND NAME ARGUMENT.
+
+It has one client, one session and one lock at a time. It answers with the result or the kind of error, in the same words in each language.
+"""
+
+import os
+import select
+import subprocess
+
+from common import WAIT_SECONDS
+
+
+class Driver:
+    def __init__(self, language: str, **variables: str) -> None:
+        pipe = subprocess.PIPE
+        self.process = subprocess.Popen([f"./{language}-driver"], stdin=pipe, stdout=pipe, bufsize=0, env=os.environ | variables)
+        self.connected = self("connect")
+
+    def __call__(self, command: str, name: object = "", argument: object = "", timeout: float = 60) -> str:
+        self.send(command, name, argument, timeout)
+        return self.receive()
+
+    def send(self, command: str, name: object = "", argument: object = "", timeout: float = 60) -> None:
+        assert self.process.stdin
+        self.process.stdin.write(f"{timeout} {command} {name} {argument}\n".encode())
+
+    def receive(self) -> str:
+        assert self.process.stdout
+        assert select.select([self.process.stdout], [], [], WAIT_SECONDS)[0], "the driver does not answer"
+        line: bytes = self.process.stdout.readline()
+        assert line, "the driver has exited"
+        return line.decode().strip()
+
+    def close(self) -> None:
+        self.process.kill()
+        self.process.communicate()

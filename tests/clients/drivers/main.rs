@@ -1,0 +1,90 @@
+//! Runs the commands of tests/clients/driver.py with the Rust library.
+
+use std::time::Duration;
+
+use api_client::{Client, Config, Error, Freshness, LeaderWatch, Lock, Session, v1};
+
+#[derive(Default)]
+struct Driver {
+    client: Option<Client>,
+    session: Option<Session>,
+    lock: Option<Lock>,
+    guard: v1::Compare,
+    leaders: Option<LeaderWatch>,
+}
+
+fn value_of(leader: Option<v1::Entry>) -> String {
+    leader.map_or("none".into(), |leader| String::from_utf8_lossy(&leader.value).into())
+}
+
+async fn within<T>(timeout: Duration, work: impl Future<Output = T>) -> Result<T, Error> {
+    tokio::time::timeout(timeout, work).await.map_err(|elapsed| Error::TimedOut(elapsed.to_string()))
+}
+
+impl Driver {
+    async fn run(&mut self, timeout: Duration, command: &str, name: String, argument: String) -> Result<String, Error> {
+        let client = || self.client.as_ref().unwrap().with_timeout(timeout);
+        let session = || self.session.as_ref().unwrap();
+        match command {
+            "connect" => self.client = Some(Config::from_environment()?.connect()?),
+            "put" => return Ok(client().with_request_id(&argument)?.put(name, "").await?.to_string()),
+            "version" => {
+                return Ok(client().get(name, Freshness::Linearizable).await?.0.unwrap_or_default().version.to_string());
+            }
+            "watch" => {
+                let mut watch =
+                    client().watch_keys(v1::KeyRange { start: name.into(), end: None }, argument.parse().ok(), false);
+                let first = async {
+                    loop {
+                        if let Some(event) = watch.next().await?.into_iter().next() {
+                            return Ok(event.entry.unwrap().mod_revision.to_string());
+                        }
+                    }
+                };
+                return within(timeout, first).await?;
+            }
+            "session" => {
+                return Ok(self.session.insert(client().session(name.parse().unwrap()).await?).lease().to_string());
+            }
+            "alive" => return Ok(session().is_alive().to_string()),
+            "wait" => within(timeout, session().ended()).await?,
+            "close" => session().close().await,
+            "lock" => {
+                let lock = within(timeout, session().campaign(&name, argument)).await??;
+                self.guard = lock.guard();
+                return Ok(self.lock.insert(lock).token().to_string());
+            }
+            "guarded-put" => {
+                let put = v1::op::Op::Put(v1::PutOp { key: name.into(), value: argument.into(), lease: 0 });
+                let then = vec![v1::Op { op: Some(put) }];
+                let txn = v1::TxnRequest { compares: vec![self.guard.clone()], then, ..Default::default() };
+                return Ok(client().txn(txn).await?.succeeded.to_string());
+            }
+            "release" => within(timeout, self.lock.take().unwrap().release()).await??,
+            "observe" => self.leaders = Some(client().observe(&name)),
+            "leader" => return client().leader(&name).await.map(value_of),
+            "next-leader" => return self.leaders.as_mut().unwrap().next().await.map(value_of),
+            _ => panic!("no such command: {command}"),
+        }
+        Ok("ok".into())
+    }
+}
+
+#[tokio::main]
+async fn main() {
+    let mut driver = Driver::default();
+    for line in std::io::stdin().lines().map(Result::unwrap) {
+        let words: Vec<&str> = line.split(' ').collect();
+        let timeout = Duration::from_secs_f64(words[0].parse().unwrap());
+        match driver.run(timeout, words[1], words[2].into(), words[3].into()).await {
+            Ok(result) => println!("{result}"),
+            Err(Error::OutcomeUnknown(_)) => println!("unknown"),
+            Err(Error::UntrustedServer(_)) => println!("untrusted"),
+            Err(Error::Unreachable(_)) => println!("not-sent"),
+            Err(Error::TimedOut(_)) => println!("gave-up"),
+            Err(Error::SessionEnded) => println!("session-ended"),
+            Err(Error::LockLost) => println!("lock-lost"),
+            Err(error) => println!("error: {:?}", error.to_string()),
+        }
+    }
+}
