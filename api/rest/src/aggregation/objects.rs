@@ -20,6 +20,7 @@ const PAGE_SIZE: usize = 500;
 /// The most objects of one resource that the leader holds in memory: about 100 MB.
 const OBJECTS_MAX: usize = 100_000;
 const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
+const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
 /// The fields of `metadata` that the controllers read.
 const FIELDS: [&str; 7] =
     ["namespace", "name", "uid", "resourceVersion", "ownerReferences", "finalizers", "deletionTimestamp"];
@@ -29,12 +30,27 @@ fn escape(segment: &str) -> PercentEncode<'_> {
     utf8_percent_encode(segment, ESCAPED)
 }
 
+fn allows(resource: &Value, verb: &str) -> bool {
+    items(resource, "verbs").iter().any(|own| *own == verb)
+}
+
+/// Whether a name can end a path. With another, the path would be that of a whole collection.
+fn is_object_name(name: &str) -> bool {
+    !matches!(name, "" | "." | "..")
+}
+
+fn relevant_fields(metadata: &Value) -> Value {
+    let present = FIELDS.into_iter().filter(|field| !metadata[*field].is_null());
+    present.map(|field| (field, metadata[field].clone())).collect()
+}
+
 impl Api {
     /// Lists the deletable objects of the API at a path such as `/apis/pets.io/v1`, in one namespace or, if that is empty,
-    /// everywhere. The result has the form `[{kind, plural, objects: [{path, metadata}]}]`.
+    /// everywhere. The result has the form `[{plural, objects: [{path, metadata}]}]`. A resource that cannot be listed has
+    /// `error` in place of `objects`.
     ///
     /// # Errors
-    /// When the API is unavailable, or a list is incomplete.
+    /// When the API is unavailable.
     pub fn list_aggregated<'a>(
         &'a self,
         caller: &'a Caller,
@@ -48,21 +64,59 @@ impl Api {
             let resources = discovery["resources"].as_array().ok_or_else(|| Status::internal("discovery failed"))?;
             let mut lists = Vec::new();
             for resource in resources {
-                let allows = |verb: &str| items(resource, "verbs").iter().any(|own| *own == verb);
-                if !(allows("list") && allows("delete") && (namespace.is_empty() || resource["scope"] == "Namespaced"))
+                if !(allows(resource, "list")
+                    && allows(resource, "delete")
+                    && (namespace.is_empty() || resource["scope"] == "Namespaced"))
                 {
                     continue;
                 }
                 let plural = text(resource, "resource");
-                let kind = text(&resource["responseKind"], "kind");
                 match remote.list(self, caller, plural, namespace).await {
-                    Ok(objects) => lists.push(json!({"kind": kind, "plural": plural, "objects": objects})),
+                    Ok(objects) => lists.push(json!({"plural": plural, "objects": objects})),
                     // Some servers advertise more than they serve.
                     Err(DialError::Status(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED)) => {}
-                    Err(error) => return Err(forward::unreachable(error)),
+                    Err(error) => lists.push(json!({"plural": plural, "error": forward::unreachable(error).message})),
                 }
             }
             Ok(lists.into())
+        })
+    }
+
+    /// Gets the owner of an object in `namespace` from an aggregated API, as `{metadata}`. It is `None` only if that API answers 404.
+    ///
+    /// # Errors
+    /// When the API is unavailable, refuses, or cannot be asked for such an owner.
+    pub fn get_aggregated_owner<'a>(
+        &'a self,
+        caller: &'a Caller,
+        api_version: &'a str,
+        kind: &'a str,
+        namespace: &'a str,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<Value>, Status>> {
+        Box::pin(async move {
+            let remote = for_path(self, &format!("/apis/{api_version}")).ok_or_else(Status::no_such_path)?;
+            remote.require_available()?;
+            let discovery = remote.discovery(self).await;
+            let serves = |resource: &&Value| resource["responseKind"]["kind"] == kind && allows(resource, "get");
+            let resource = items(&discovery, "resources").iter().find(serves).ok_or_else(Status::no_such_path)?;
+            let is_namespaced = resource["scope"] == "Namespaced";
+            if !is_object_name(name) || (is_namespaced && namespace.is_empty()) {
+                return Err(Status::no_such_path());
+            }
+
+            let collection = remote.collection(text(resource, "resource"), if is_namespaced { namespace } else { "" });
+            let request = Request::get(format!("{collection}/{}", escape(name))).header(ACCEPT, METADATA);
+            let request = request.body(Body::empty()).map_err(Status::internal)?;
+            let timeout = caller.deadline.saturating_duration_since(Instant::now());
+            match remote.fetch_as(self, &caller.identity, request, timeout).await {
+                Ok(body) => {
+                    let object: Value = api_json::from_slice(&body).map_err(Status::internal)?;
+                    Ok(Some(json!({"metadata": relevant_fields(&object["metadata"])})))
+                }
+                Err(DialError::Status(StatusCode::NOT_FOUND)) => Ok(None),
+                Err(error) => Err(forward::unreachable(error)),
+            }
         })
     }
 
@@ -126,7 +180,7 @@ impl RemoteApi {
             let timeout = caller.deadline.saturating_duration_since(Instant::now());
             let body = self.fetch_as(api, &caller.identity, request, timeout).await?;
             let page: Value = api_json::from_slice(&body).unwrap_or_default();
-            // Taken for an empty list, it would make every owner look deleted.
+            // Taken for an empty list, it would hide every dependent.
             if !page["items"].is_array() && !text(&page, "kind").ends_with("List") {
                 return Err(DialError::Transport(format!("the response for {plural} is not a list")));
             }
@@ -134,14 +188,11 @@ impl RemoteApi {
                 let metadata = &item["metadata"];
                 let name = text(metadata, "name");
                 let home = text(metadata, "namespace");
-                // Without a name, the path would be that of the whole collection.
-                if matches!(name, "" | "." | "..") || !(namespace.is_empty() || home == namespace) {
+                if !is_object_name(name) || !(namespace.is_empty() || home == namespace) {
                     continue;
                 }
                 let path = format!("{}/{}", self.collection(plural, home), escape(name));
-                let present = FIELDS.into_iter().filter(|field| !metadata[*field].is_null());
-                let metadata: Value = present.map(|field| (field, metadata[field].clone())).collect();
-                objects.push(json!({"path": path, "metadata": metadata}));
+                objects.push(json!({"path": path, "metadata": relevant_fields(metadata)}));
             }
             match text(&page["metadata"], "continue") {
                 "" => return Ok(objects),

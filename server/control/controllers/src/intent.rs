@@ -12,7 +12,7 @@ use api_types::{Field, View, typed};
 use raft_state::Revision;
 
 use crate::objects::{HasStatus, Meta, Object, Resource};
-use crate::{Memory, Now, Observation};
+use crate::{CachedGroup, Memory, Now, Observation, OwnerAddress};
 
 /// A placeholder in the message of an event after an [`Intent::Create`], for the name of the created object.
 pub const CREATED_NAME: &str = "{name}";
@@ -30,6 +30,8 @@ pub struct Plan {
     pub memory: Option<Memory>,
     /// How many objects the key needs, if it may take several plans to create them. Creations far beyond that are throttled.
     pub desired_count: i64,
+    /// Replaces what the view has cached of the aggregated API group that the key names.
+    pub cached_group: Option<Box<CachedGroup>>,
 }
 
 /// The address of an object.
@@ -241,6 +243,8 @@ pub enum Intent {
         /// Empty for the whole cluster.
         namespace: String,
     },
+    /// Ask an aggregated API for an owner by name. [`Now::answers`] has its metadata, or null if the API answers 404.
+    GetAggregatedOwner(OwnerAddress),
     /// Delete an object of an aggregated API.
     DeleteAggregated {
         /// The object.

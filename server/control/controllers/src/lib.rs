@@ -6,6 +6,7 @@
 //!
 //! A controller is one file in `controllers/` and one row in [`controllers::ALL`].
 
+mod aggregated_cache;
 pub mod change;
 pub mod controller;
 pub mod controllers;
@@ -19,6 +20,7 @@ mod size;
 mod timers;
 pub mod view;
 
+pub use aggregated_cache::{CachedGroup, OwnerAddress};
 pub use change::Change;
 pub use controller::Controller;
 pub use intent::{Deletion, Intent, Plan, Target};

@@ -11,6 +11,7 @@ use api_types::certificates::CertificateSigningRequest;
 use api_types::core::Secret;
 use api_types::meta::PartialObjectMetadata;
 use api_types::{View, typed};
+use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use panic_boundary::{Panic, Part, contain_future};
 use raft_state::store::ReadLevel;
@@ -18,7 +19,7 @@ use raft_state::{Command, Txn};
 use server_controllers::intent::CREATED_NAME;
 use server_controllers::now::STORE_PROBE;
 use server_controllers::runner::PlanResult;
-use server_controllers::{Intent, PendingPlan, Refusal, Target};
+use server_controllers::{Intent, OwnerAddress, PendingPlan, Refusal, Target};
 use tokio::sync::mpsc;
 
 use super::completion::Completion;
@@ -32,6 +33,8 @@ const SLOW_START_STEP: usize = 3;
 const PERMIT_BYTES: usize = 32 << 10;
 /// The most permits of a request: one that hangs in a webhook leaves room for others.
 const PERMITS_MAX: usize = REQUESTS_MAX / 4;
+/// Owners that an aggregated API is asked for at once: as many as Kubernetes' garbage collector has workers.
+const LOOKUPS_IN_FLIGHT: usize = 20;
 /// The key of the token in the data of a ServiceAccount's Secret.
 const TOKEN_KEY: &str = "token";
 
@@ -130,6 +133,7 @@ async fn send_contained(
 /// Sends the reads of a plan, and its probe of the store.
 async fn read(executor: &Executor, controller: &str, reads: Vec<Intent>) -> PlanResult {
     let mut result = PlanResult::default();
+    let mut owners = Vec::new();
     for intent in reads {
         let caller = &executor.controller_caller(controller);
         let (path, answer) = match intent {
@@ -148,6 +152,10 @@ async fn read(executor: &Executor, controller: &str, reads: Vec<Intent>) -> Plan
                     Err(error) => (path, Err(error.to_string())),
                 }
             }
+            Intent::GetAggregatedOwner(owner) => {
+                owners.push(owner);
+                continue;
+            }
             _ => {
                 let outcome = executor.store.propose(vec![Command::EtcdTxn(Txn::default())], caller.deadline).await;
                 result.failed |= outcome.is_err();
@@ -156,7 +164,18 @@ async fn read(executor: &Executor, controller: &str, reads: Vec<Intent>) -> Plan
         };
         result.answers.insert(path, answer);
     }
+
+    for batch in owners.chunks(LOOKUPS_IN_FLIGHT) {
+        let caller = &executor.controller_caller(controller);
+        result.answers.extend(join_all(batch.iter().map(|owner| get_owner(executor, caller, owner))).await);
+    }
     result
+}
+
+async fn get_owner(executor: &Executor, caller: &Caller, owner: &OwnerAddress) -> (String, Result<Value, String>) {
+    let OwnerAddress { api_version, kind, namespace, name, .. } = owner;
+    let answer = executor.api.get_aggregated_owner(caller, api_version, kind, namespace, name).await;
+    (owner.answer_key(), answer.map(Option::unwrap_or_default).map_err(|status| status.message))
 }
 
 /// Carries out a plan, its groups of intents in parallel, and reports the result.
@@ -167,8 +186,12 @@ pub(super) async fn execute_plan(
 ) {
     let start = executor.runtime.now();
     let name = pending.controller.name;
-    let is_read =
-        |intent: &Intent| matches!(intent, Intent::Get { .. } | Intent::ListAggregated { .. } | Intent::ProbeStore);
+    let is_read = |intent: &Intent| {
+        matches!(
+            intent,
+            Intent::Get { .. } | Intent::ListAggregated { .. } | Intent::GetAggregatedOwner(_) | Intent::ProbeStore
+        )
+    };
     let (reads, writes) = pending.plan.intents.into_iter().partition(is_read);
     let mut result = contain_future(Part::Controller, read(&executor, name, reads))
         .await
@@ -276,9 +299,11 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
         }
         Intent::DeleteAggregated { path, options } => api.delete_aggregated(caller, &path, &options).await.map(|()| 0),
         Intent::PatchAggregated { path, patch } => api.patch_aggregated(caller, &path, &patch).await.map(|()| 0),
-        Intent::InOrder(_) | Intent::Get { .. } | Intent::ListAggregated { .. } | Intent::ProbeStore => {
-            Err(Status::internal("a sequence of requests holds writes only"))
-        }
+        Intent::InOrder(_)
+        | Intent::Get { .. }
+        | Intent::ListAggregated { .. }
+        | Intent::GetAggregatedOwner(_)
+        | Intent::ProbeStore => Err(Status::internal("a sequence of requests holds writes only")),
         Intent::IssueToken { target, at, mut patch, account, uid } => {
             let token = api.token_for_secret(&target.namespace, &target.name, &account, &uid);
             Secret::of_mut(&mut patch).data_mut().insert(TOKEN_KEY, token);

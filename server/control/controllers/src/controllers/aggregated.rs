@@ -1,6 +1,7 @@
 //! The objects of aggregated APIs. Other servers store them, so they are not in the view, and controllers ask for lists.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use api_json::Value;
 use api_kinds::registry::KINDS;
@@ -33,9 +34,10 @@ fn path_of(api: &APIServiceSpec) -> String {
 /// One resource in the answer to [`Intent::ListAggregated`].
 #[derive(Deserialize)]
 struct ResourceJson {
-    kind: String,
     plural: String,
+    #[serde(default)]
     objects: Vec<ObjectJson>,
+    error: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -46,7 +48,7 @@ struct ObjectJson {
 
 /// An object of an aggregated API.
 pub(super) struct RemoteObject {
-    pub(super) meta: Meta,
+    pub(super) meta: Arc<Meta>,
     path: String,
     /// Its `resourceVersion`, which need not be a number.
     version: Option<String>,
@@ -56,7 +58,7 @@ impl RemoteObject {
     fn read(ObjectJson { path, metadata }: ObjectJson) -> Option<Self> {
         let metadata = ObjectMeta::from_json(metadata);
         let version = metadata.text(ObjectMeta::RESOURCE_VERSION).map(str::to_owned);
-        let meta = Meta::read(typed!(PartialObjectMetadata { metadata }).json(), 0);
+        let meta = Arc::new(Meta::read(typed!(PartialObjectMetadata { metadata }).json(), 0));
         (!meta.name.is_empty()).then_some(Self { meta, path, version })
     }
 
@@ -85,29 +87,27 @@ impl RemoteObject {
     }
 }
 
-/// The objects of all aggregated APIs, in one namespace or in the whole cluster.
+/// The objects of aggregated APIs, in one namespace or in the whole cluster.
 #[derive(Default)]
 pub(super) struct Listing {
     /// By `plural.group`, each in one of its versions.
     pub(super) resources: BTreeMap<String, Vec<RemoteObject>>,
-    /// The groups and kinds that are completely listed.
-    pub(super) kinds: BTreeSet<(String, String)>,
-    /// A message for each API that could not be listed.
+    /// A message for each API or resource that could not be listed.
     pub(super) failures: Vec<String>,
 }
 
 impl Listing {
     /// The lists that the last plan asked for. Otherwise it asks for them in this plan, and returns `None`.
-    pub(super) fn fetch(view: &View, namespace: &str, now: &Now, plan: &mut Plan) -> Option<Self> {
-        if !apis(view).all(|api| now.answers.contains_key(&path_of(api))) {
+    pub(super) fn fetch(apis: &[&APIServiceSpec], namespace: &str, now: &Now, plan: &mut Plan) -> Option<Self> {
+        if !apis.iter().all(|api| now.answers.contains_key(&path_of(api))) {
             let list = |api| Intent::ListAggregated { path: path_of(api), namespace: namespace.to_owned() };
-            plan.intents.extend(apis(view).map(list));
+            plan.intents.extend(apis.iter().copied().map(list));
             return None;
         }
         let mut listing = Self::default();
-        for api in apis(view) {
+        for api in apis {
             let failure = match &now.answers[&path_of(api)] {
-                Ok(answer) if listing.add(api.group(), answer).is_some() => continue,
+                Ok(answer) if listing.add(api, answer).is_some() => continue,
                 Ok(_) => "an object has invalid metadata",
                 Err(message) => message,
             };
@@ -116,21 +116,20 @@ impl Listing {
         Some(listing)
     }
 
-    fn add(&mut self, group: &str, answer: &Value) -> Option<()> {
-        for ResourceJson { kind, plural, objects } in Vec::<ResourceJson>::deserialize(answer).ok()? {
+    fn add(&mut self, api: &APIServiceSpec, answer: &Value) -> Option<()> {
+        let group = api.group();
+        for ResourceJson { plural, objects, error } in Vec::<ResourceJson>::deserialize(answer).ok()? {
+            if let Some(error) = error {
+                self.failures.push(format!("{group}/{}: {plural}: {error}", api.version()));
+                continue;
+            }
             let objects = objects.into_iter().map(RemoteObject::read).collect::<Option<_>>()?;
             self.resources.entry(format!("{plural}.{group}")).or_insert(objects);
-            self.kinds.insert((group.to_owned(), kind));
         }
         Some(())
     }
 
     pub(super) fn objects(&self) -> impl Iterator<Item = &RemoteObject> {
         self.resources.values().flatten()
-    }
-
-    /// The objects with an owner of this UID.
-    pub(super) fn dependents(&self, uid: &str) -> impl Iterator<Item = &RemoteObject> {
-        self.objects().filter(move |object| object.meta.owners.iter().any(|owner| owner.uid == uid))
     }
 }

@@ -128,6 +128,11 @@ impl Meta {
         Some(Self::of(object.metadata, revision))
     }
 
+    /// Whether it is being deleted with the propagation policy Orphan.
+    pub fn is_orphaning(&self) -> bool {
+        self.deleting && self.has_finalizer(ORPHAN)
+    }
+
     /// Reads the metadata of an object.
     pub fn read(object: &Value, revision: Revision) -> Self {
         Self::of(

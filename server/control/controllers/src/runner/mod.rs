@@ -470,6 +470,9 @@ impl Runner {
             // Windows and timeouts that the controller has measured go on.
             self.carried.insert(item.clone(), Now { last: now.last, memory: now.memory, ..Now::default() });
         })?;
+        if let Some(group) = plan.cached_group.take() {
+            self.view.aggregated.replace(&item.1.name, *group);
+        }
         // A terminating namespace refuses creations.
         plan.drop_creations(|target| self.view.is_terminating(&target.namespace));
         let (last, memory) = (plan.observation.take(), plan.memory.take());

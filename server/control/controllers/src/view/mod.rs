@@ -33,6 +33,7 @@ use self::decoded::{Content, Decoded};
 use self::groups::Groups;
 use self::indexes::Indexes;
 use self::kinds::{Kinds, split_storage_key};
+use crate::aggregated_cache::AggregatedCache;
 use crate::objects::{Deployment, Meta, Owner, Pod, ReplicaSet, service};
 use crate::{Change, Key, NodeSettings};
 
@@ -83,6 +84,7 @@ pub struct View {
     unparsed: BTreeMap<ObjectRef, Arc<Entry>>,
     /// The objects whose decoding panicked. Only their metadata is cached.
     unreadable: BTreeMap<ObjectRef, Panic>,
+    pub(crate) aggregated: AggregatedCache,
     kinds: Kinds,
     indexes: Indexes,
     /// By the UID of an owner. Pods stand here themselves: a workload reads all of its own for each decision.
@@ -225,6 +227,7 @@ impl View {
                 self.remove(object_ref);
                 self.insert(object_ref, content);
                 self.add_dependent(object_ref, &meta, None);
+                self.aggregated.record_deletion(&meta);
                 self.metas.insert(object_ref.clone(), meta);
                 [None, None]
             }
@@ -247,6 +250,7 @@ impl View {
         }
         self.indexes.insert(self.indexes.of_pod(&new), key);
         self.add_dependent(object_ref, &new.meta, Some(&new));
+        self.aggregated.record_deletion(&new.meta);
         [old, Some(new)]
     }
 

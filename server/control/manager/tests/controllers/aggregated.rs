@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api_json::{Value, json};
 use api_rest::outbound::InProcess;
@@ -19,6 +20,14 @@ struct Pets {
     cats: BTreeMap<String, Value>,
     /// Whether it answers with something that is no list.
     is_broken: bool,
+    /// Whether its lists are empty, as with a cold cache.
+    hides_cats: bool,
+    /// It answers 403 for paths with this ending.
+    forbidden: Option<&'static str>,
+    /// How long the first page of a list of cats takes.
+    delay: Duration,
+    /// How many of those were requested.
+    lists: usize,
 }
 
 impl Pets {
@@ -37,10 +46,14 @@ impl Pets {
         let path: Vec<&str> = uri.path().split('/').skip(4).collect();
         match (method.as_str(), &path[..]) {
             ("GET", []) => {
-                let cats = json!({"name": "cats", "kind": "Cat", "namespaced": true, "verbs": ["list", "delete"]});
-                Some(json!({"resources": [cats]}))
+                let cats =
+                    json!({"name": "cats", "kind": "Cat", "namespaced": true, "verbs": ["get", "list", "delete"]});
+                let birds = json!({"name": "birds", "kind": "Bird", "namespaced": true, "verbs": ["list", "delete"]});
+                Some(json!({"resources": [birds, cats]}))
             }
             _ if self.is_broken => Some(json!({})),
+            ("GET", ["namespaces", _, "cats", name]) => Some(json!({"metadata": self.cats.get(*name)?})),
+            ("GET", _) if self.hides_cats => Some(json!({"items": []})),
             ("GET", [.., "cats"]) => {
                 let after = uri.query()?.split_once("continue=").map_or("", |(_, name)| name);
                 let mut cats =
@@ -70,8 +83,21 @@ fn cluster_with_pets() -> (Cluster, Arc<Mutex<Pets>>) {
     let pets = Arc::<Mutex<Pets>>::default();
     let served = pets.clone();
     let router = Router::new().fallback(move |method: Method, uri: Uri, body: String| {
-        let answer = served.lock().serve(&method, &uri, &api_json::from_str(&body).unwrap_or_default());
-        std::future::ready(answer.map(|json| json.to_string()).ok_or(StatusCode::NOT_FOUND))
+        let mut pets = served.lock();
+        let mut delay = Duration::ZERO;
+        if uri.to_string().ends_with("/cats?limit=500") {
+            pets.lists += 1;
+            delay = pets.delay;
+        }
+        let answer = if pets.forbidden.is_some_and(|ending| uri.path().ends_with(ending)) {
+            Err(StatusCode::FORBIDDEN)
+        } else {
+            pets.serve(&method, &uri, &api_json::from_str(&body).unwrap_or_default()).ok_or(StatusCode::NOT_FOUND)
+        };
+        async move {
+            tokio::time::sleep(delay).await;
+            answer.map(|json| json.to_string())
+        }
     });
     let cluster = Cluster::with_scheduler(SchedulerOptions::default(), Arc::new(InProcess(router)));
     cluster.add_node("a", "east");
@@ -91,13 +117,17 @@ fn owned_by_cat(name: &str) -> Value {
     json!({"ownerReferences": [{"apiVersion": "pets.io/v1", "kind": "Cat", "name": name, "uid": name}]})
 }
 
-/// The ConfigMap `root` owns the cat `tom`, which owns the cat `kitten` and the ConfigMap `leaf`.
-fn family() -> (Cluster, Arc<Mutex<Pets>>) {
-    let (cluster, pets) = cluster_with_pets();
+fn add_root_with_cat(cluster: &Cluster, pets: &Mutex<Pets>) {
     cluster.create("configmaps/root", json!({}));
     let uid = &cluster.get("configmaps/root")["metadata"]["uid"];
     let root = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "root", "uid": uid, "blockOwnerDeletion": true});
     pets.lock().add("test", "tom", json!({"ownerReferences": [root]}));
+}
+
+/// The ConfigMap `root` owns the cat `tom`, which owns the cat `kitten` and the ConfigMap `leaf`.
+fn family() -> (Cluster, Arc<Mutex<Pets>>) {
+    let (cluster, pets) = cluster_with_pets();
+    add_root_with_cat(&cluster, &pets);
     pets.lock().add("test", "kitten", owned_by_cat("tom"));
     cluster.create("configmaps/leaf", json!({"metadata": owned_by_cat("tom")}));
     cluster.pass(25);
@@ -123,10 +153,94 @@ fn orphans_are_kept_even_if_their_api_is_down() {
     pets.lock().is_broken = true;
     cluster.delete_with_policy("configmaps/root", "Orphan");
     cluster.pass(40);
+    assert!(cluster.is_terminating("configmaps/root"));
+    assert_eq!(cluster.events("DependentsUnavailable").len(), 1);
     pets.lock().is_broken = false;
     cluster.pass(40);
     assert_eq!(pets.lock().cats["tom"]["ownerReferences"], json!([]));
     assert_eq!(cluster.names("configmaps"), ["kube-root-ca.crt", "leaf"]);
+}
+
+/// A server that is broken, forbidding or slow.
+const FAULTS: [fn(&mut Pets); 3] =
+    [|pets| pets.is_broken = true, |pets| pets.forbidden = Some("/cats"), |pets| pets.delay = Duration::from_secs(20)];
+
+#[test]
+fn unhealthy_api_holds_up_no_unrelated_deletion() {
+    for fault in FAULTS {
+        let (cluster, pets) = family();
+        fault(&mut pets.lock());
+        let lists_before = pets.lock().lists;
+        // More than the collector has plans in flight.
+        for (number, policy) in ["Orphan", "Foreground"].into_iter().cycle().take(70).enumerate() {
+            let path = format!("configmaps/other-{number}");
+            cluster.create(&path, json!({}));
+            cluster.delete_with_policy(&path, policy);
+        }
+        cluster.pass(4);
+        assert_eq!(cluster.names("configmaps"), ["kube-root-ca.crt", "leaf", "root"]);
+        assert!(pets.lock().lists - lists_before < 5);
+    }
+}
+
+#[test]
+fn orphan_that_is_listed_after_its_owner_has_gone_is_kept() {
+    for fault in FAULTS {
+        let (cluster, pets) = cluster_with_pets();
+        fault(&mut pets.lock());
+        add_root_with_cat(&cluster, &pets);
+        cluster.delete_with_policy("configmaps/root", "Orphan");
+        cluster.pass(4);
+        assert_eq!(cluster.get("configmaps/root"), Value::Null);
+
+        let cats = pets.lock().cats.clone();
+        *pets.lock() = Pets { cats, ..Pets::default() };
+        cluster.pass(40);
+        assert_eq!(pets.lock().cats["tom"]["ownerReferences"], json!([]));
+    }
+}
+
+#[test]
+fn foreground_deletion_waits_for_a_new_dependent() {
+    let (cluster, pets) = cluster_with_pets();
+    cluster.pass(15);
+    pets.lock().forbidden = Some("/tom");
+    add_root_with_cat(&cluster, &pets);
+    cluster.delete_with_policy("configmaps/root", "Foreground");
+    cluster.pass(30);
+    assert!(cluster.is_terminating("configmaps/root"));
+
+    cluster.delete("services/pets");
+    cluster.pass(2);
+    assert_eq!(cluster.get("configmaps/root"), Value::Null);
+}
+
+#[test]
+fn forbidden_resource_does_not_stop_the_others() {
+    let (cluster, pets) = family();
+    pets.lock().forbidden = Some("/birds");
+    cluster.delete("configmaps/root");
+    cluster.pass(25);
+    assert_eq!(pets.lock().names(), [""; 0]);
+}
+
+#[test]
+fn only_404_or_another_uid_proves_an_owner_gone() {
+    let check = |change: fn(&mut Pets), is_kept: bool| {
+        let (cluster, pets) = family();
+        pets.lock().hides_cats = true;
+        change(&mut pets.lock());
+        let mut misnamed = owned_by_cat("tom");
+        misnamed["ownerReferences"][0]["name"] = "other".into();
+        cluster.create("configmaps/misnamed", json!({"metadata": misnamed}));
+        cluster.pass(40);
+        assert_eq!(cluster.get("configmaps/leaf").is_object(), is_kept);
+    };
+    check(|_| {}, true);
+    check(|pets| pets.forbidden = Some("/tom"), true);
+    check(|pets| pets.cats.get_mut("tom").unwrap()["uid"] = Value::Null, true);
+    check(|pets| pets.cats.get_mut("tom").unwrap()["uid"] = "new".into(), false);
+    check(|pets| pets.cats.clear(), false);
 }
 
 #[test]

@@ -8,7 +8,8 @@ use api_types::meta::ObjectMeta;
 use api_types::typed;
 use planted_bugs::planted;
 
-use crate::controllers::aggregated::Listing;
+use crate::aggregated_cache::{CachedGroup, OwnerState};
+use crate::controllers::aggregated::apis;
 use crate::objects::{FOREGROUND, Meta, ORPHAN, Owner};
 use crate::view::{ObjectRef, OwnerLookup};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
@@ -17,8 +18,12 @@ pub(crate) static CONTROLLER: Controller = Controller::new("generic-garbage-coll
 
 /// How often an object is looked at whose owner is of an unknown kind: its definition may be created later.
 const UNKNOWN_OWNER_RETRY_US: i64 = 30_000_000;
-/// How often an owner looks whether its dependents in aggregated APIs are gone. Each look lists its namespace there.
-const AGGREGATED_RETRY_US: i64 = 5_000_000;
+/// How often an owner looks whether its dependents in aggregated APIs are gone: as often as the cache can change.
+const AGGREGATED_RETRY_US: i64 = 1_000_000;
+/// How long a deletion waits for new lists of aggregated APIs: the pause between two lists, and a quick one.
+const REFRESH_WAIT_US: i64 = 3_000_000;
+/// How often it looks for them: a small list takes about this long.
+const REFRESH_POLL_US: i64 = 100_000;
 
 /// A key for objects of all kinds: its name is the storage key.
 pub(crate) fn encode(kind: &Kind, key: &Key) -> Key {
@@ -62,13 +67,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some((kind, key)) = decode(view, key) else { return plan };
     let Some(meta) = view.meta(kind, &key) else { return plan };
     if meta.deleting {
-        if release_stored(view, meta, &mut plan)
-            && let Some(listing) = Listing::fetch(view, &meta.namespace, now, &mut plan)
-        {
-            match release_aggregated(&listing, meta, &mut plan) {
-                Some(patch) => plan.push(Intent::merge_metadata(kind, meta, patch)),
-                None => plan.again_at(now.wall_us + AGGREGATED_RETRY_US),
-            }
+        if release_stored(view, meta, &mut plan) {
+            return finish_deletion(view, kind, meta, now);
         }
         return plan;
     }
@@ -76,19 +76,38 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     if states.contains(&OwnerState::Unknown) {
         plan.again_at(now.wall_us + UNKNOWN_OWNER_RETRY_US);
     }
-    let action = collect(meta, &states, || view.dependents(&meta.uid).next().is_some());
+    let action = collect(view, meta, &states);
     plan.intents.extend(action.map(|action| action.on_stored(kind, meta)));
     plan
 }
 
-/// What is known of an owner.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum OwnerState {
-    Alive,
-    /// It is deleted in the foreground.
-    Waiting,
-    Gone,
-    Unknown,
+/// Removes the finalizer of an owner whose stored dependents are done, unless it has dependents in aggregated APIs.
+fn finish_deletion(view: &View, kind: &'static Kind, owner: &Meta, now: &Now) -> Plan {
+    if let Some(group) = holding_group(view, owner) {
+        let warning = group.failure.as_ref().map(|failure| {
+            let message =
+                format!("The deletion waits for dependents in an aggregated API that cannot be listed: {failure}");
+            Intent::warning(kind, owner, "DependentsUnavailable", message)
+        });
+        let mut plan = Plan::report_once(now, warning);
+        plan.again_at(now.wall_us + AGGREGATED_RETRY_US);
+        return plan;
+    }
+
+    // A dependent may be newer than the cache.
+    let is_refreshing = apis(view).any(|api| {
+        let cached = view.aggregated.groups.get(api.group());
+        cached.is_none_or(|group| group.is_responsive && group.revision < owner.revision)
+    });
+    let mut plan = Plan::default();
+    let observation = now.observe(owner.uid.clone());
+    if is_refreshing && now.until(&observation, REFRESH_WAIT_US).is_some() {
+        plan.again_at(now.wall_us + REFRESH_POLL_US);
+    } else {
+        plan.push(Intent::merge_metadata(kind, owner, without_finalizer(owner)));
+    }
+    plan.observation = Some(observation);
+    plan
 }
 
 impl OwnerState {
@@ -134,7 +153,7 @@ impl Action {
 
 /// Deletes an object of which no owner is left. One that has another living owner forgets those that are gone, and those that
 /// wait for their dependents: they would wait for ever. `states` has an entry for each owner.
-pub(super) fn collect(meta: &Meta, states: &[OwnerState], has_dependents: impl FnOnce() -> bool) -> Option<Action> {
+pub(super) fn collect(view: &View, meta: &Meta, states: &[OwnerState]) -> Option<Action> {
     if states.is_empty() || states.contains(&OwnerState::Unknown) {
         return None;
     }
@@ -146,6 +165,8 @@ pub(super) fn collect(meta: &Meta, states: &[OwnerState], has_dependents: impl F
         let left: Vec<_> = living.map(|(owner, _)| owner.reference()).collect();
         return Some(Action::Patch(typed!(ObjectMeta { uid: meta.uid, owner_references: left })));
     }
+    let has_dependents =
+        || view.dependents(&meta.uid).next().is_some() || view.aggregated.dependents(meta).next().is_some();
     Some(Action::Delete(if states.contains(&OwnerState::Waiting) && has_dependents() {
         "Foreground"
     } else if meta.has_finalizer(ORPHAN) {
@@ -173,22 +194,20 @@ pub(super) fn release_stored(view: &View, owner: &Meta, plan: &mut Plan) -> bool
     plan.intents.len() == planned
 }
 
-/// The same for dependents in aggregated APIs. When they are done, returns the patch that removes the owner's finalizer.
-pub(super) fn release_aggregated(listing: &Listing, owner: &Meta, plan: &mut Plan) -> Option<ObjectMeta> {
-    let mut dependents = listing.dependents(&owner.uid).peekable();
-    let (finalizer, is_held) = if owner.has_finalizer(ORPHAN) {
-        // A dependent in an API that is down would later be collected, although the user asked to keep it.
-        let is_held = dependents.peek().is_some() || !listing.failures.is_empty();
-        plan.intents.extend(dependents.map(|object| object.merge_metadata(without_owner(&object.meta, &owner.uid))));
-        (ORPHAN, is_held)
-    } else {
-        (FOREGROUND, dependents.any(|object| object.meta.blocks(&owner.uid)))
-    };
-    let left: Vec<&String> = owner.finalizers.iter().filter(|name| *name != finalizer).collect();
-    (!is_held).then(|| typed!(ObjectMeta { uid: owner.uid, finalizers: left }))
+/// An aggregated API group with a cached dependent that a deleted owner waits for.
+pub(super) fn holding_group<'a>(view: &'a View, owner: &'a Meta) -> Option<&'a CachedGroup> {
+    let mut dependents = view.aggregated.dependents(owner);
+    dependents.find(|(_, meta)| owner.is_orphaning() || meta.blocks(&owner.uid)).map(|(group, _)| group)
 }
 
-fn without_owner(dependent: &Meta, uid: &str) -> ObjectMeta {
+/// The patch that removes the garbage collector's finalizer.
+pub(super) fn without_finalizer(owner: &Meta) -> ObjectMeta {
+    let finalizer = if owner.is_orphaning() { ORPHAN } else { FOREGROUND };
+    let left: Vec<&String> = owner.finalizers.iter().filter(|name| *name != finalizer).collect();
+    typed!(ObjectMeta { uid: owner.uid, finalizers: left })
+}
+
+pub(super) fn without_owner(dependent: &Meta, uid: &str) -> ObjectMeta {
     let left = dependent.references_except(|owner| owner.uid == uid);
     typed!(ObjectMeta { uid: dependent.uid, owner_references: left })
 }

@@ -9,7 +9,7 @@ use api_types::core::Namespace;
 use api_types::{View as _, typed};
 
 use super::conditions::conditions;
-use crate::controllers::aggregated::Listing;
+use crate::controllers::aggregated::{Listing, apis};
 use crate::objects::Meta;
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
@@ -105,7 +105,8 @@ fn delete_aggregated(view: &View, namespace: &Namespace, now: &Now, plan: &mut P
         plan.memory.clone_from(&now.memory);
         return Some(last.listing.clone());
     }
-    let listing = Arc::new(Listing::fetch(view, metadata.name(), now, plan)?);
+    let apis: Vec<_> = apis(view).collect();
+    let listing = Arc::new(Listing::fetch(&apis, metadata.name(), now, plan)?);
     let live = listing.objects().filter(|object| !object.meta.deleting || object.meta.awaits_collector());
     plan.intents.extend(live.take(DELETES_MAX).map(|object| object.delete("Background")));
     plan.remember(LastListing {
