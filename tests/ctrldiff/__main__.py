@@ -87,7 +87,7 @@ def main() -> int:
         trireme = Trireme(work, masters, "--controllers=*,-default-storageclass-controller")
         caches = [Cache(Client(stock)), Cache(Client(trireme))]
         for cache in caches:
-            metrics_adapter.start(cache, work)
+            metrics_adapter.start(cache)
         stock.change_leader()
         for cache in caches:
             wait_until_ready(cache)

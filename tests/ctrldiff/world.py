@@ -30,6 +30,7 @@ class World:
         self.stops_pods = True
         self.refusals: list[tuple[str, str]] = []
         self.scope = cache.scopes[namespace] = Scope()
+        self.client = cache.client
         self._cache = cache
         self._written: dict[str, int] = {}
         self._normalizer = Normalizer(namespace, keeps_node_counts=is_alone)
