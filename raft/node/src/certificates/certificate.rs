@@ -4,7 +4,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::asn1_rs::Tag;
+use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate};
 
 /// The organization in the certificate of every master, and of nobody else.
 pub const MASTERS_GROUP: &str = "trireme:masters";
@@ -22,7 +23,7 @@ const DATED: &[u8] = b"TRM1";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Certificate {
-    /// The common name.
+    /// The common name. Of several it is the last, as for Kubernetes and etcd: `CN=Users, CN=alice` is alice.
     pub user: String,
     /// The organizations.
     pub groups: Vec<String>,
@@ -43,10 +44,10 @@ impl Certificate {
         let (subject, validity, serial) = (parsed.subject(), parsed.validity(), parsed.raw_serial());
         let dated = serial.strip_prefix(DATED).and_then(<[u8]>::first_chunk).map(|time| i64::from_be_bytes(*time));
         let hex: String = serial.iter().map(|byte| format!("{byte:02x}")).collect();
-        let user = subject.iter_common_name().next().and_then(|name| name.as_str().ok());
+        let user = subject.iter_common_name().last().and_then(attribute_text);
         Some(Self {
-            user: user.unwrap_or_default().to_owned(),
-            groups: subject.iter_organization().filter_map(|group| group.as_str().ok()).map(str::to_owned).collect(),
+            user: user.unwrap_or_default(),
+            groups: subject.iter_organization().filter_map(attribute_text).collect(),
             serial: Self::normalize_serial(&hex)?,
             key_hash: digest(&SHA256, &parsed.public_key().subject_public_key.data).as_ref().try_into().ok()?,
             issued_us: dated.unwrap_or_else(|| validity.not_before.timestamp().saturating_mul(1_000_000)),
@@ -81,6 +82,20 @@ impl Certificate {
     /// Whether it is good for a read replica, or else for a master.
     pub fn is_for_kind(&self, is_replica: bool) -> bool {
         if is_replica { self.is_member() } else { self.is_in(MASTERS_GROUP) }
+    }
+}
+
+/// The text of a part of a name, in the string types that Go reads. Windows' CAs write names beyond ASCII as `BMPString`.
+fn attribute_text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let bytes = attribute.as_slice();
+    match attribute.attr_value().tag() {
+        Tag::T61String => Some(bytes.iter().copied().map(char::from).collect()),
+        Tag::BmpString => {
+            let (units, []) = bytes.as_chunks() else { return None };
+            let units = units.strip_suffix(&[[0, 0]]).unwrap_or(units);
+            units.iter().map(|unit| char::from_u32(u16::from_be_bytes(*unit).into())).collect()
+        }
+        _ => attribute.as_str().ok().map(str::to_owned),
     }
 }
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use raft_node::Certificate;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::CertifiedKey;
 
@@ -60,17 +60,16 @@ pub fn anonymous_client(ca_pem: &str) -> Result<Arc<ClientConfig>> {
     Ok(Arc::new(ClientConfig::builder().with_root_certificates(roots(ca_pem)?).with_no_client_auth()))
 }
 
-/// User and groups of a verified client certificate.
+/// User and groups of a verified client certificate; `None` when it names no user.
 pub fn subject(certificate: &CertificateDer<'_>) -> Option<(String, Vec<String>)> {
-    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-    let subject = parsed.subject();
-    let user = subject.iter_common_name().next()?.as_str().ok()?.to_owned();
-    let groups = subject.iter_organization().filter_map(|o| o.as_str().ok()).map(str::to_owned).collect();
-    Some((user, groups))
+    let Certificate { user, groups, .. } = Certificate::parse(certificate)?;
+    (!user.is_empty()).then_some((user, groups))
 }
 
 #[cfg(test)]
 mod tests {
+    use rcgen::{CertificateParams, DnType, DnValue, KeyPair};
+
     use super::*;
     use crate::{CertificateAuthority, Subject};
 
@@ -80,5 +79,23 @@ mod tests {
         let pair = authority.issue(&Subject::client("system:node:n1", "system:nodes")).unwrap();
         let der = certificates(&pair.cert_pem).unwrap().remove(0);
         assert_eq!(subject(&der), Some(("system:node:n1".to_owned(), vec!["system:nodes".to_owned()])));
+    }
+
+    #[test]
+    fn the_user_is_the_last_common_name() {
+        for (last, expected) in [
+            (DnValue::from("alice"), Some("alice")),
+            (DnValue::BmpString("zoë".try_into().unwrap()), Some("zoë")),
+            (DnValue::TeletexString("a_b".try_into().unwrap()), Some("a_b")),
+            (DnValue::UniversalString("alice".try_into().unwrap()), None),
+            (DnValue::from(""), None),
+        ] {
+            let mut params = CertificateParams::default();
+            params.distinguished_name.push(DnType::CommonName, "root");
+            // By its number, because rcgen keeps one value for each type.
+            params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), last);
+            let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+            assert_eq!(subject(certificate.der()).map(|(user, _)| user).as_deref(), expected);
+        }
     }
 }
