@@ -34,7 +34,7 @@ pub use metrics::{ManagerStatus, Metrics};
 pub use options::Options;
 pub use runtime::Runtime;
 pub use scheduler_options::SchedulerOptions;
-pub use server_controllers::controllers::{selection, unknown_conditions};
+pub use server_controllers::controllers::{selection, suspected_conditions};
 pub use server_controllers::runner::QueueDepth;
 pub use server_controllers::{MissedWork, NodeSettings, TimerAge};
 

@@ -23,7 +23,7 @@ pub mod selection;
 mod storage;
 mod unreadable;
 
-pub use self::nodes::lifecycle::unknown_conditions;
+pub use self::nodes::lifecycle::suspected_conditions;
 use crate::Controller;
 
 /// One row each.

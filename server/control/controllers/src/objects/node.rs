@@ -7,14 +7,20 @@ use api_types::core::Node;
 /// The label with a node's zone.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
 
+/// The reason of the condition Ready from the fast detection of a dead node until the end of its grace period.
+pub const SUSPECTED: &str = "NodeUnreachable";
+
 /// What controllers conclude from a Node.
 pub trait NodeExt {
     /// The status of the condition Ready; `None` before the node has reported one.
     fn readiness(&self) -> Option<ConditionStatus>;
 
-    /// Whether it has reported that it is not ready, or has fallen silent.
+    /// Whether it is Unknown although its grace period has not ended. Nothing irreversible may follow from that.
+    fn is_suspected(&self) -> bool;
+
+    /// Whether it has reported that it is not ready, or has been silent for its grace period.
     fn is_unready(&self) -> bool {
-        matches!(self.readiness(), Some(ConditionStatus::False | ConditionStatus::Unknown))
+        matches!(self.readiness(), Some(ConditionStatus::False | ConditionStatus::Unknown)) && !self.is_suspected()
     }
 
     /// Whether an administrator has declared that it is shut down: nothing has to wait for its kubelet.
@@ -30,6 +36,11 @@ pub trait NodeExt {
 impl NodeExt for Node {
     fn readiness(&self) -> Option<ConditionStatus> {
         self.status().conditions().status_of("Ready")
+    }
+
+    fn is_suspected(&self) -> bool {
+        let ready = self.status().conditions().condition("Ready");
+        ready.is_some_and(|ready| ready.status() == Some(ConditionStatus::Unknown) && ready.reason() == SUSPECTED)
     }
 
     fn is_out_of_service(&self) -> bool {

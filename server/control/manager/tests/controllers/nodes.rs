@@ -2,7 +2,9 @@
 
 use api_json::{Value, json};
 use api_kinds::path::items;
-use server_manager::NodeSettings;
+use api_types::View;
+use api_types::core::Node;
+use server_manager::{NodeSettings, suspected_conditions};
 
 use crate::cluster::{Cluster, Role};
 
@@ -85,6 +87,30 @@ fn pod_of_a_dead_node_is_unready_evicted_then_removed() {
     assert_eq!(cluster.condition("pods/web", "DisruptionTarget"), "True DeletionByTaintManager");
     cluster.set_out_of_service("a1");
     assert_eq!(cluster.get("pods/web"), Value::Null);
+}
+
+#[test]
+fn fast_detection_evicts_only_after_the_grace_period() {
+    let cluster = cluster_of(&["a1", "a2"]);
+    let toleration = json!({"key": "node.kubernetes.io/unreachable", "effect": "NoExecute", "tolerationSeconds": 5});
+    cluster.add_pod("ceph", "a1", json!({"tolerations": [toleration]}));
+    cluster.start_pod("ceph", "10.0.0.1");
+    cluster.create("leases/a1", json!({}));
+    let conditions = suspected_conditions(Node::of(&cluster.get("nodes/a1")), 0);
+    cluster.set_status("nodes/a1", json!({"conditions": conditions.json()}));
+    assert_eq!(cluster.condition("pods/ceph", "Ready"), "False");
+    assert_eq!(cluster.get("nodes/a1")["spec"]["taints"][0]["effect"], "NoSchedule");
+
+    for role in [Role::Follower, Role::Leader] {
+        cluster.set_role(role);
+        cluster.pass(24);
+    }
+    assert_eq!(evicting(&cluster).len(), 0);
+    cluster.pass(5);
+    assert_eq!(cluster.condition("nodes/a1", "Ready"), "Unknown NodeStatusUnknown");
+    assert!(!cluster.is_terminating("pods/ceph"));
+    cluster.pass(4);
+    assert!(cluster.is_terminating("pods/ceph"));
 }
 
 #[test]

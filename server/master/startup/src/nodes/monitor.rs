@@ -154,7 +154,7 @@ impl Monitor {
             deadline: Instant::now() + WRITE_LIMIT,
             trusted: false,
         };
-        let conditions = server_manager::unknown_conditions(node, trireme_process::clock::now_us());
+        let conditions = server_manager::suspected_conditions(node, trireme_process::clock::now_us());
         let patch = typed!(Node { status: { conditions } }).into_json();
         let address = Address { group: "", plural: NODE.plural, namespace: String::new(), name: name.to_owned() };
         self.api.call(&caller, &address, Verb::Merge { subresource: "status", patch, at: Some(revision) }).await?;

@@ -11,6 +11,7 @@ use api_types::{AnyCondition, ConditionStatus, ListOf, MapOf, fill, typed};
 use super::taints;
 use crate::controllers::pod_disruption::set_condition;
 use crate::now::STORE_PROBE;
+use crate::objects::node::SUSPECTED;
 use crate::objects::{NodeExt, Object};
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
@@ -43,9 +44,11 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
     let Some(node) = view.find::<Node>(key) else { return plan };
-    if !is_unknown(&node) && is_silent(view, node, now, &mut plan) {
+    if (!is_unknown(&node) || node.is_suspected()) && is_silent(view, node, now, &mut plan) {
         plan.push(node.patch_status(typed!(NodeStatus { conditions: unknown_conditions(&node, now.wall_us) })));
-        plan.push(node.normal("NodeNotReady", format!("Node {} status is now: NodeNotReady", key.name)));
+        if !node.is_suspected() {
+            plan.push(node.normal("NodeNotReady", format!("Node {} status is now: NodeNotReady", key.name)));
+        }
         return plan;
     }
     // The first NoExecute taint is rate-limited (`zones.rs`); one that is there changes with the condition at once.
@@ -81,8 +84,8 @@ fn is_silent(view: &View, node: Object<'_, Node>, now: &Now, plan: &mut Plan) ->
     let ready = node.status().conditions().condition("Ready");
     let grace_us = match (lease, ready) {
         (_, None) => view.node_settings.startup_grace_us,
-        (Some(_), _) => view.node_settings.grace_us,
-        (None, _) => return false,
+        (None, _) if !node.is_suspected() => return false,
+        _ => view.node_settings.grace_us,
     };
     let renewed = lease.and_then(|lease| lease.spec().renew_time().as_str());
     let reported = ready.and_then(|ready| ready.last_heartbeat_time().as_str());
@@ -110,12 +113,26 @@ fn is_silent(view: &View, node: Object<'_, Node>, now: &Now, plan: &mut Plan) ->
     left_us <= 0
 }
 
+/// The conditions of a node that nobody reaches, before its grace period has ended.
+pub fn suspected_conditions(node: &Node, now_us: i64) -> ListOf<NodeCondition> {
+    let mut all = unknown_conditions(node, now_us);
+    for ready in all.iter_mut().filter(|one| one.type_() == "Ready") {
+        fill!(ready, reason: SUSPECTED, message: "Neither the masters nor other nodes reach the node.");
+    }
+    all
+}
+
 /// The conditions of a node whose kubelet does not report.
-pub fn unknown_conditions(node: &Node, now_us: i64) -> ListOf<NodeCondition> {
-    let (mut all, status) = (node.status().conditions().clone(), ConditionStatus::Unknown);
-    for condition in all.iter_mut().filter(|one| one.status() != Some(status) && OF_KUBELET.contains(&one.type_())) {
+fn unknown_conditions(node: &Node, now_us: i64) -> ListOf<NodeCondition> {
+    let mut all = node.status().conditions().clone();
+    let status = ConditionStatus::Unknown;
+    for condition in all.iter_mut().filter(|one| OF_KUBELET.contains(&one.type_())) {
+        if condition.status() != Some(status) {
+            condition.stamp_transition(None, now_us);
+        } else if condition.reason() != SUSPECTED {
+            continue;
+        }
         fill!(condition, status, reason: "NodeStatusUnknown", message: "Kubelet stopped posting node status.");
-        condition.stamp_transition(None, now_us);
     }
     for type_ in OF_KUBELET.into_iter().filter(|type_| node.status().conditions().condition(type_).is_none()) {
         let condition = typed!(NodeCondition {

@@ -5,6 +5,8 @@ use api_types::core::TaintEffect::{NoExecute, NoSchedule};
 use api_types::core::{Node, Taint};
 use api_types::{Time, typed};
 
+use crate::objects::NodeExt;
+
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
@@ -38,6 +40,8 @@ pub(super) fn wanted(node: &Node, evicts: bool, now_us: i64) -> Vec<Taint> {
     wanted.extend(match conditions.condition("Ready").map(|ready| ready.status()) {
         None => Some((NOT_READY, NoSchedule)),
         Some(Some(False)) if evicts => Some((NOT_READY, NoExecute)),
+        // It was not ready before, and keeps that taint: pods may tolerate the other for less time.
+        Some(Some(Unknown)) if evicts && node.is_suspected() => Some((NOT_READY, NoExecute)),
         Some(Some(Unknown)) if evicts => Some((UNREACHABLE, NoExecute)),
         Some(_) => None,
     });

@@ -44,8 +44,9 @@ impl Health {
 
 /// One key stands for the whole cluster.
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
-    let matters =
-        change.differs(|node: &Node| (node.readiness(), node.spec().taints().as_slice(), node.metadata().labels()));
+    let matters = change.differs(|node: &Node| {
+        (node.readiness(), node.is_suspected(), node.spec().taints().as_slice(), node.metadata().labels())
+    });
     if matters { vec![Key::default()] } else { Vec::new() }
 }
 
