@@ -377,6 +377,18 @@ class Volumes(Case):
         self.expire(node, note, "2020-01-01T00:00:00Z")
         self.assertFalse(folder.exists())
 
+    def test_a_deleted_volume_stays_while_a_pod_mounts_it(self) -> None:
+        folder = "/var/lib/kubelet/local-volumes/pvc-rescued"
+        # By a link, so that only the mount table tells.
+        nodes.shell("n1", f"mkdir -p {folder}; echo rows >{folder}/f; ln -s {folder} /var/lib/rescued")
+        self.addCleanup(nodes.shell, "n1", f"rm -rf {folder} /var/lib/rescued")
+        volume = {"name": "v", "hostPath": {"path": "/var/lib/rescued"}}
+        self.start("rescued", container(volumeMounts=[mount("v")]), nodeName="n1", volumes=[volume])
+        note = "released.trireme.io/pvc-rescued"
+        nodes.call("PATCH", "/api/v1/nodes/n1", {"metadata": {"annotations": {note: "2020-01-01T00:00:00Z"}}})
+        nodes.until("/api/v1/nodes/n1", lambda found: note not in found["metadata"]["annotations"])
+        self.assertEqual(self.exec("rescued", "cat /v/f"), "rows")
+
     def test_undo_brings_a_namespace_back_with_the_data_of_its_claim(self):
         def remove():
             self.kubectl("delete", "namespace", "shop")

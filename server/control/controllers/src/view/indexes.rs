@@ -23,6 +23,8 @@ pub enum Index {
     PodsOfGroup(Key),
     /// The PersistentVolumes whose `claimRef` names a claim.
     VolumesOfClaim(Key),
+    /// The PersistentVolumes whose path leads into another volume's provisioned folder, by that folder's name.
+    VolumesInFolder(String),
     /// The PersistentVolumes of a StorageClass that have no `claimRef`.
     UnclaimedVolumes(String),
     /// The PersistentVolumeClaims that name a volume.
@@ -132,7 +134,8 @@ fn of_volume(volume: &PersistentVolume) -> Vec<Index> {
         Some(claim) => Index::VolumesOfClaim(claim),
         None => Index::UnclaimedVolumes(volume.class_name().to_owned()),
     };
-    of_attributes_classes(volume).chain([index]).collect()
+    let folder = storage::borrowed_folder(volume).map(|name| Index::VolumesInFolder(name.to_owned()));
+    of_attributes_classes(volume).chain([index]).chain(folder).collect()
 }
 
 fn of_claim(claim: &PersistentVolumeClaim) -> Vec<Index> {

@@ -152,6 +152,34 @@ fn local_folder_is_provisioned_expanded_and_released() {
 }
 
 #[test]
+fn folder_stays_for_a_volume_that_an_administrator_makes() {
+    for is_deleted_first in [true, false] {
+        let cluster = Cluster::new();
+        cluster.add_node("a", "east");
+        cluster.patch("nodes/a", json!({"metadata": {"annotations": {"trireme.io/local-volumes": "/data"}}}));
+        cluster.create(CLAIM, claim("1Gi"));
+        cluster.patch(CLAIM, json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "a"}}}));
+        let name = cluster.names(VOLUME).remove(0);
+
+        if is_deleted_first {
+            cluster.delete(CLAIM);
+        }
+        let path = format!("/data/{name}/db/");
+        let spec =
+            json!({"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": path}});
+        cluster.create("persistentvolumes/rescued", json!({"spec": spec}));
+        if !is_deleted_first {
+            cluster.delete(CLAIM);
+        }
+        assert_eq!(cluster.names(VOLUME), ["rescued"]);
+        assert_eq!(
+            cluster.get("nodes/a")["metadata"]["annotations"][format!("released.trireme.io/{name}")],
+            Value::Null
+        );
+    }
+}
+
+#[test]
 fn ephemeral_claim_comes_and_goes_with_its_pod() {
     let cluster = Cluster::new();
     cluster.add_node("a", "east");

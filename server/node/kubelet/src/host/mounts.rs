@@ -1,5 +1,6 @@
 //! Mounts, through `mount` and `umount`: these know the helpers of network file systems.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -31,6 +32,21 @@ fn unescape(point: &str) -> PathBuf {
 
 pub fn is_mounted(path: &Path) -> Result<bool> {
     Ok(!below(path)?.is_empty())
+}
+
+/// Whether a folder with this unique name, or a part of it, is mounted in any mount namespace. Blocks.
+pub fn is_bind_source(name: &str) -> bool {
+    let mut namespaces = BTreeSet::new();
+    files::list(Path::new("/proc")).iter().any(|process| {
+        let namespace = process.join("ns/mnt").read_link().unwrap_or_else(|_| process.clone());
+        if namespaces.contains(&namespace) {
+            return false;
+        }
+        let Ok(table) = std::fs::read(process.join("mountinfo")) else { return false };
+        namespaces.insert(namespace);
+        let table = String::from_utf8_lossy(&table);
+        table.lines().filter_map(|line| line.split(' ').nth(3)).any(|source| source.split('/').any(|part| part == name))
+    })
 }
 
 /// Whether the file system that is mounted at a path keeps SELinux labels for its files.

@@ -1,8 +1,9 @@
 //! The folders of deleted local volumes. They are kept for a time, so that `trireme undo` brings a claim back with its data.
 //!
 //! The provisioner names each in an annotation of the Node, with the time of the deletion, and removes the annotation when the
-//! volume is created again. A folder stays where it is meanwhile.
+//! volume is created again. A folder stays where it is meanwhile. One that is in use when its time is over stays for good.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -48,11 +49,27 @@ async fn remove_oldest_if(context: &Context, is_due: &(impl Fn(&[(i64, &str)]) -
     let Some(name) = due(Node::of(&context.client.get(&context.node_path()).await?)) else { return Ok(false) };
     let folders = files::list(&context.flags.local_volumes_dir());
     if let Some(folder) = folders.into_iter().find(|folder| files::name(folder) == name) {
-        mounts::remove_tree(folder).await?;
+        if is_in_use(context, &folder).await? {
+            tracing::warn!("the deleted volume {} is in use, so it stays until you remove it", folder.display());
+        } else {
+            tracing::info!("erasing the deleted volume {}", folder.display());
+            mounts::remove_tree(folder).await?;
+        }
     }
     let patch = typed!(Node { metadata: { annotations: { format!("{RELEASED}{name}") => null } } });
     context.client.merge(&context.node_path(), patch.json()).await?;
     Ok(true)
+}
+
+/// Whether a pod names the folder, or any process has it mounted.
+async fn is_in_use(context: &Context, folder: &Path) -> Result<bool> {
+    for pod in context.pods.active().iter().map(|handle| handle.pod()) {
+        if pod.spec().volumes().iter().any(|volume| Path::new(volume.host_path().path()).starts_with(folder)) {
+            return Ok(true);
+        }
+    }
+    let name = files::name(folder).to_owned();
+    Ok(tokio::task::spawn_blocking(move || mounts::is_bind_source(&name)).await?)
 }
 
 /// The time of deletion and the name of each deleted volume, the oldest first. One without a time counts as very old.

@@ -16,6 +16,7 @@ use api_types::{View as _, time, typed};
 use super::annotations::{PROVISIONED_BY, PROVISIONER, SELECTED_NODE};
 use super::matching::{self, STORAGE};
 use super::{Claim, Volume};
+use crate::objects::storage::borrowed_folder;
 use crate::objects::{Object, VolumeOrClaim};
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, Target, View};
 
@@ -156,23 +157,36 @@ pub(super) fn delete(view: &View, volume: Volume<'_>, now: &Now) -> Plan {
         return Plan::default();
     }
     let node = node_of(view, volume).filter(|node| node.annotation(NODE_FOLDER).is_some());
-    let notice = node.map(|node| mark_released(node, volume, Some(time::rfc3339(now.wall_us))));
+    let is_borrowed = view.count(&Index::VolumesInFolder(volume.meta.name.clone())) > 0;
+    let since = (!is_borrowed).then(|| time::rfc3339(now.wall_us));
+    let notice = node.map(|node| mark_released(node, &volume.meta.name, since));
     let release = Intent::remove_finalizer(volume.kind, volume.meta, FINALIZER);
     Plan::of([Intent::InOrder(notice.into_iter().chain([release]).collect())])
 }
 
-/// Keeps the folder of a volume that was deleted and has been created again, as by `trireme undo`.
+/// Keeps the folder of a deleted volume for another: the same again, as by `trireme undo`, or one that an administrator has made.
 pub(super) fn keep_restored(view: &View, volume: Volume<'_>) -> Option<Intent> {
-    let node = node_of(view, volume).filter(|_| !volume.meta.deleting)?;
-    node.annotation(&format!("{RELEASED}{}", volume.meta.name)).map(|_| mark_released(node, volume, None))
+    if volume.meta.deleting {
+        return None;
+    }
+    let borrowed = borrowed_folder(&volume);
+    let folder = borrowed.unwrap_or(&volume.meta.name);
+    let annotation = format!("{RELEASED}{folder}");
+    let node = if borrowed.is_some() {
+        // Such a volume need not name its node.
+        view.find(view.all::<Node>("").find(|(_, node)| node.metadata().annotations().contains_key(&annotation))?.0)?
+    } else {
+        node_of(view, volume)?
+    };
+    node.annotation(&annotation).map(|_| mark_released(node, folder, None))
 }
 
 fn node_of<'a>(view: &'a View, volume: Volume<'_>) -> Option<Object<'a, Node>> {
     view.find_named(volume.annotation(SELECTED_NODE)?)
 }
 
-fn mark_released(node: Object<'_, Node>, volume: Volume<'_>, since: Option<String>) -> Intent {
-    let patch = typed!(Node { metadata: { annotations: { format!("{RELEASED}{}", volume.meta.name) => since } } });
+fn mark_released(node: Object<'_, Node>, folder: &str, since: Option<String>) -> Intent {
+    let patch = typed!(Node { metadata: { annotations: { format!("{RELEASED}{folder}") => since } } });
     Intent::Patch { target: Target::of(&NODE, "", &node.meta.name), at: None, patch: patch.into_json() }
 }
 
