@@ -620,6 +620,28 @@ class Images(Case):
 
 
 class Node(Case):
+    @needs_containerd
+    def test_an_archive_delays_no_start_and_is_imported_once(self) -> None:
+        self.start("before", nodeName="n1")
+        # The import of a pipe lasts until something is written into it.
+        archive = "/var/lib/kubelet/images/slow.tar"
+        nodes.kill("n1")
+        nodes.shell("n1", f"mkfifo {archive}; touch --date=@1 {archive}")
+        self.addCleanup(nodes.shell, "n1", f"rm {archive}")
+        nodes.start("n1")
+        self.start("beside", nodeName="n1")
+        self.start("packed", container(image="localhost/slow:1", imagePullPolicy="Never", command=None), nodeName="n1", until=bool)
+        self.wait_for_event("packed", "WaitingForImport")
+        nodes.shell("n1", f"""mkdir /run/slow; cd /run/slow; tar -xf /run/trireme/pause.tar; sed -i s,trireme/pause,slow, manifest.json
+            tar -cf ../slow.tar *; ln {archive} /var/lib/slow; mkfifo /var/lib/same; touch --date=@1 /var/lib/same
+            mv /var/lib/same {archive}; cat ../slow.tar >/var/lib/slow""")
+        nodes.until("pods/packed", holds)
+
+        nodes.kill("n1")
+        nodes.start("n1")
+        self.start("absent", container(image="localhost/absent:1", imagePullPolicy="Never"), nodeName="n1", until=bool)
+        self.wait_for_event("absent", "ErrImageNeverPull")
+
     def test_restarts_keep_containers_and_remove_orphans(self):
         kept, orphan = self.start("kept"), self.start("orphan")
         nodes.kill("n1")

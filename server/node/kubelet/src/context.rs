@@ -92,6 +92,8 @@ pub struct Context {
     pub csi_locks: Mutex<BTreeMap<(String, String), Weak<VolumeLock>>>,
     pub credential_providers: Providers,
     pub pull_records: PullRecords,
+    /// Whether image archives that the agent found at its start are still being imported.
+    pub awaits_archives: watch::Sender<bool>,
     /// Notified when a container has started or ended. The runtime is then asked more often for a while.
     pub containers_changed: Notify,
 }
@@ -125,6 +127,7 @@ impl Context {
             csi_locks: Mutex::default(),
             credential_providers: Providers::load(&flags)?,
             pull_records: PullRecords::new(&flags.root_dir),
+            awaits_archives: watch::Sender::new(flags.container_runtime_endpoint.is_none()),
             containers_changed: Notify::new(),
             name,
             version,

@@ -76,6 +76,9 @@ impl Kubelet {
             let runtime = Runtime::connect(&flags.runtime_socket()).await?;
             let context = Arc::new(Context::new(options, runtime, &mut tasks)?);
             node::start(&context, &mut tasks)?;
+            if context.flags.container_runtime_endpoint.is_none() {
+                tasks.spawn(containerd::archives::keep_imported(context.clone()));
+            }
             tasks.spawn(pods::run(context.clone()));
             tasks.spawn(server::serve(context.clone(), listener, tls));
             tasks.spawn(server::tunnel::run(context.clone()));

@@ -2,16 +2,15 @@
 //!
 //! It outlives the agent, because it copies the containers' output into their logs. The next agent adopts it.
 
-mod archives;
+pub mod archives;
 mod extensions;
 mod pause;
 mod process;
 
-use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
@@ -24,25 +23,22 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::cri::Runtime;
 use crate::flags::{Flags, RUN_DIR};
 use crate::grpc;
-use crate::host::folder_watch::FolderWatch;
 use crate::host::{files, machine};
 
 /// containerd finds its containers again before it answers, which takes a while on a full node.
 const START_LIMIT: Duration = Duration::from_secs(60);
 /// Between two looks at a containerd that starts or stops.
 const POLL: Duration = Duration::from_millis(25);
-/// Between two starts of containerd, and from a change in the folder of images to the import: a small archive is whole by then.
+/// Between two starts of containerd, so that one that fails at once does not busy the machine.
 const SUPERVISION_PERIOD: Duration = Duration::from_secs(1);
 
 pub struct Containerd {
     flags: Flags,
-    /// The archives that were imported, each with its time of modification then.
-    imported: parking_lot::Mutex<HashMap<PathBuf, Option<SystemTime>>>,
 }
 
 impl Containerd {
     pub fn new(flags: &Flags) -> Self {
-        Self { flags: flags.clone(), imported: parking_lot::Mutex::default() }
+        Self { flags: flags.clone() }
     }
 
     /// Refuses a containerd that runs for another node.
@@ -56,7 +52,7 @@ impl Containerd {
         Ok(())
     }
 
-    /// Starts or adopts it, waits until it answers, and imports the images. One with other settings, or of a replaced
+    /// Starts or adopts it, waits until it answers, and imports the pause image. One with other settings, or of a replaced
     /// program, is restarted, which containers survive.
     pub async fn start(&self) -> Result<()> {
         self.check_owner().await?;
@@ -100,26 +96,16 @@ impl Containerd {
         }
         let archive = Path::new(RUN_DIR).join("pause.tar");
         fs::write(&archive, pause::archive())?;
-        self.import(&archive).await?;
-        self.import_new_archives().await;
-        Ok(())
+        archives::import(&self.flags, &archive).await.context("importing the pause image")
     }
 
-    /// Starts it again whenever it ends, and imports new archives.
+    /// Starts it again whenever it ends.
     pub async fn supervise(self) {
-        let (mut archives, folder) = (FolderWatch::new(), self.flags.root_dir.join("images"));
-        // Without the folder, the watch polls.
-        let _ = fs::create_dir(&folder);
         loop {
             sleep(SUPERVISION_PERIOD).await;
             if self.pid().await.is_some() {
-                archives.add(&folder);
-                self.import_new_archives().await;
                 if let Ok(closed) = grpc::hold_open(&self.flags.runtime_socket()).await {
-                    tokio::select! {
-                        () = closed => {}
-                        () = archives.changed() => {}
-                    }
+                    closed.await;
                 }
                 continue;
             }
@@ -148,23 +134,6 @@ impl Containerd {
     /// The process behind the socket.
     async fn pid(&self) -> Option<Pid> {
         Pid::from_raw(UnixStream::connect(self.flags.runtime_socket()).await.ok()?.peer_cred().ok()?.pid()?)
-    }
-
-    async fn import_new_archives(&self) {
-        for archive in files::list(&self.flags.root_dir.join("images")) {
-            let modified = archive.metadata().and_then(|file| file.modified()).ok();
-            let new = self.imported.lock().insert(archive.clone(), modified) != Some(modified);
-            if new
-                && !files::name(&archive).starts_with('.')
-                && let Err(error) = self.import(&archive).await
-            {
-                tracing::warn!("{error:#}");
-            }
-        }
-    }
-
-    async fn import(&self, archive: &Path) -> Result<()> {
-        archives::import(&self.flags, archive).await.with_context(|| format!("importing {}", archive.display()))
     }
 
     /// The configuration, in the version that containerd 1.6 and 2 both read.

@@ -54,6 +54,9 @@ impl Puller<'_> {
                 format!("Failed to apply default image tag {name:?}: {why}"),
             )
         })?;
+        if policy != Some(PullPolicy::Always) {
+            Box::pin(self.wait_for_archives(name)).await;
+        }
         let present = self.context.runtime.image(name).await.map_err(|error| {
             let message = format!("Failed to inspect image {name:?}: {error:#}");
             self.refuse("InspectFailed", "ImageInspectError", Warning::Message, message)
@@ -75,6 +78,16 @@ impl Puller<'_> {
             self.events.warning("Failed", &format!("Failed to pull image {name:?}: {error:#}"));
             failed_with("ErrImagePull", Warning::Reason)(error)
         })
+    }
+
+    /// An archive may bring a missing image. A pull would fail on an offline machine, or fetch another image of that name.
+    async fn wait_for_archives(&self, name: &str) {
+        let mut awaits_archives = self.context.awaits_archives.subscribe();
+        if *awaits_archives.borrow() && matches!(self.context.runtime.image(name).await, Ok(None)) {
+            self.events
+                .normal("WaitingForImport", &format!("Image {name:?} may be in an archive that the node is importing"));
+            let _ = awaits_archives.wait_for(|awaits| !awaits).await;
+        }
     }
 
     fn refuse(&self, event: &str, reason: &'static str, warning: Warning, message: String) -> Failed {
