@@ -12,6 +12,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use tower::ServiceExt;
 
+use crate::origin::Origin;
+
 /// The user, and the field manager.
 const NAME: &str = "trireme-manifests";
 
@@ -23,6 +25,8 @@ pub const MARK: &str = "trireme.io/from-manifests";
 pub struct Applied {
     pub path: String,
     pub uid: String,
+    #[serde(default)]
+    pub origin: Origin,
 }
 
 pub struct Client(pub Router);
@@ -56,7 +60,11 @@ impl Client {
         let mut marked = PartialObjectMetadata::from_json(object.clone());
         fill!(marked, metadata: { annotations: { MARK => "true" } });
         let stored = self.call(Method::PATCH, &query, marked.json()).await?.context("its namespace does not exist")?;
-        Ok(Applied { path, uid: stored["metadata"]["uid"].as_str().unwrap_or_default().to_owned() })
+        Ok(Applied {
+            path,
+            uid: stored["metadata"]["uid"].as_str().unwrap_or_default().to_owned(),
+            origin: Origin::default(),
+        })
     }
 
     /// The path of an object, by its kind and name; `None` if the cluster has no such kind.

@@ -38,7 +38,8 @@ fn add_files(root: &Path, within: &Path, visited: &mut BTreeSet<PathBuf>, listin
             if add_files(root, &path, visited, listing).is_err() {
                 listing.insert(path, None);
             }
-        } else if [".yaml", ".yml", ".json"].iter().any(|ending| name.ends_with(ending)) {
+        } else if found.is_err() || [".yaml", ".yml", ".json"].iter().any(|ending| name.ends_with(ending)) {
+            // A link whose target is away may stand for a whole directory, whatever its name.
             listing.insert(path, found.and_then(|file| Ok((file.len(), file.modified()?))).ok());
         }
     }

@@ -5,6 +5,7 @@
 
 mod client;
 mod files;
+mod origin;
 mod prune;
 
 use std::cmp::Reverse;
@@ -19,6 +20,7 @@ use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
 use self::client::{Applied, Client};
+use self::origin::Origin;
 
 /// Between two looks at the directory: a person who saves a file sees the effect.
 const LOOK_PERIOD: Duration = Duration::from_secs(2);
@@ -93,8 +95,9 @@ async fn reconcile(
     let wanted = wanted_objects(directory, listing, &mut errors);
     let mut applied = BTreeMap::new();
     for (file, object) in wanted {
+        let origin = Origin::of(directory, Path::new(&file));
         match client.apply(&object).await {
-            Ok(found) => _ = applied.insert(found.uid.clone(), found),
+            Ok(found) => _ = applied.insert(found.uid.clone(), Applied { origin, ..found }),
             Err(error) => errors.push(format!("{file}: {} {}: {error:#}", object["kind"], object["metadata"]["name"])),
         }
     }
@@ -104,7 +107,15 @@ async fn reconcile(
             continue;
         }
         let prune_at = missing_before.get(&earlier.uid).copied().unwrap_or(read_at + prune::DELAY);
-        if is_complete && read_at < prune_at {
+        if is_complete && let Some(emptied) = earlier.origin.emptied_directory(directory, listing) {
+            let error = format!(
+                "{} is empty and may not be mounted, so its objects stay; to delete them, put a .yaml file with only a comment there",
+                emptied.display()
+            );
+            if !errors.contains(&error) {
+                errors.push(error);
+            }
+        } else if is_complete && read_at < prune_at {
             missing.insert(earlier.uid.clone(), prune_at);
         } else if is_complete {
             match prune::prune(client, &earlier).await {

@@ -29,7 +29,7 @@ const PROTECTED: [&str; 7] = [
 ];
 
 /// Deletes an object unless it is protected, and never another that has taken its name.
-pub async fn prune(client: &Client, Applied { path, uid }: &Applied) -> Result<()> {
+pub async fn prune(client: &Client, Applied { path, uid, .. }: &Applied) -> Result<()> {
     let Some(stored) = client.get(path).await? else { return Ok(()) };
     let metadata = PartialObjectMetadata::of(&stored).metadata();
     if metadata.uid() != uid || !metadata.annotations().contains_key(MARK) {
