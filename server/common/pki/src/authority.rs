@@ -212,6 +212,16 @@ impl CertificateAuthority {
         cross.filter(|_| subject.server && !subject.client).map(|entry| entry.pem).collect()
     }
 
+    /// Whether the CA is valid at a time. If not, the clock is wrong, as after a boot in 1970, or no new certificate would be valid.
+    pub fn is_valid_at(&self, now_s: i64) -> bool {
+        CertificateInfo::read("", &self.own.pem).is_ok_and(|ca| (ca.not_before..ca.not_after).contains(&now_s))
+    }
+
+    /// Whether a certificate is not valid yet although the CA is: a clock was ahead when it was issued.
+    pub fn is_postdated(&self, pair: &CertifiedKey, now_s: i64) -> Result<bool> {
+        Ok(now_s < CertificateInfo::read("", &pair.cert_pem)?.not_before && self.is_valid_at(now_s))
+    }
+
     /// The text of its key's file, with what a [rotation](crate::rotation) has added.
     pub fn key_pem(&self) -> &str {
         &self.key_pem
@@ -227,7 +237,7 @@ impl CertificateAuthority {
     pub fn read_or_renew(&self, stem: &Path, subject: &Subject, renewal: &RenewalPolicy) -> Result<CertifiedKey> {
         if key_files(stem)[1].exists() {
             let pair = CertifiedKey::read(stem)?;
-            if !renewal.is_due(&pair)? {
+            if !renewal.is_due(&pair)? && !self.is_postdated(&pair, trireme_process::clock::now_us() / 1_000_000)? {
                 return Ok(pair);
             }
         }
@@ -297,5 +307,30 @@ mod tests {
         let second = authority.read_or_renew(&stem, &subject, &forced).unwrap();
         assert_ne!(second.cert_pem, first.cert_pem);
         assert_eq!(CertifiedKey::read(&stem).unwrap().cert_pem, second.cert_pem);
+    }
+
+    #[test]
+    fn a_postdated_certificate_is_issued_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = |name: &str| folder.path().join(name);
+        let authority = CertificateAuthority::open_or_generate(&at("ca.crt"), &at("ca.key")).unwrap();
+        let subject = Subject::master("m1");
+        let key = KeyPair::generate().unwrap();
+        let mut params = subject.certificate(2 * VALIDITY).unwrap();
+        params.not_before += VALIDITY;
+        let cert_pem = params.signed_by(&key, &authority.issuer).unwrap().pem();
+        let postdated = CertifiedKey { cert_pem, key_pem: key.serialize_pem() };
+        let now_s = trireme_process::clock::now_us() / 1_000_000;
+        let is_postdated = || authority.is_postdated(&CertifiedKey::read(&at("peer")).unwrap(), now_s).unwrap();
+
+        postdated.write(&at("peer")).unwrap();
+        assert!(is_postdated());
+        assert!(!authority.is_postdated(&postdated, 0).unwrap(), "in 1970 the clock is wrong");
+        crate::renewal::renew_due(folder.path());
+        assert!(!is_postdated());
+
+        postdated.write(&at("peer")).unwrap();
+        authority.read_or_issue(&at("peer"), &subject).unwrap();
+        assert!(!is_postdated());
     }
 }

@@ -1,4 +1,5 @@
-//! Certificate renewal: a master that holds `ca.key` renews the certificates in its `--tls-dir`, also those that have expired.
+//! Certificate renewal: a master that holds `ca.key` renews the certificates in its `--tls-dir`, also those that have expired or
+//! are not valid yet.
 //!
 //! The ports keep their keys as long as the CA stays. After a rotation they get new ones, for the old may have been copied with the
 //! CA's. The administrator always does: a certificate that was revoked must not come back with the same key. The key is written
@@ -7,7 +8,7 @@
 use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
@@ -20,15 +21,22 @@ use crate::{CertificateAuthority, CertifiedKey, Subject, kubeconfig, write_priva
 
 /// Between two checks. A third of a certificate's life is left when it is due.
 const PERIOD: Duration = Duration::from_mins(10);
+/// Between two looks at the wall clock. Its correction can make all certificates invalid, and nobody is served until the next check.
+const CLOCK_PERIOD: Duration = Duration::from_secs(10);
 
 /// Held while a task writes into the directory.
 pub(crate) static WRITING: Mutex<()> = Mutex::new(());
 
 /// Checks for ever. A failure is logged, and the next check tries again.
 pub async fn keep_renewed(tls_dir: PathBuf) {
+    let mut checked_at = SystemTime::now();
     loop {
-        tokio::time::sleep(PERIOD).await;
-        renew_due(&tls_dir);
+        tokio::time::sleep(CLOCK_PERIOD).await;
+        // An error means that the clock was set back.
+        if !checked_at.elapsed().is_ok_and(|elapsed| elapsed < PERIOD) {
+            checked_at = SystemTime::now();
+            renew_due(&tls_dir);
+        }
     }
 }
 
@@ -45,8 +53,7 @@ pub(crate) fn renew_at(tls_dir: &Path, now_s: i64) -> Result<()> {
         return Ok(());
     };
     let ca = CertificateInfo::read("", &authority.own.pem)?;
-    // The clock is wrong, as after a boot in 1970, or no new certificate would be valid.
-    if !(ca.not_before..ca.not_after).contains(&now_s) {
+    if !authority.is_valid_at(now_s) {
         return Ok(());
     }
     for name in ["apiserver", "peer", "admin"] {
@@ -78,7 +85,8 @@ fn due(cert_pem: &str, issuer: &str, now_s: i64) -> Result<Option<(Subject, Dura
     let certificate = pem.parse_x509()?;
     let (from, until) = (certificate.validity().not_before.timestamp(), certificate.validity().not_after.timestamp());
     let known = crate::certificates::parse(cert_pem)?;
-    if certificate.issuer().to_string() != issuer || known.groups.len() > 1 || !is_due(from, until, now_s) {
+    let is_fresh = from <= now_s && !is_due(from, until, now_s);
+    if certificate.issuer().to_string() != issuer || known.groups.len() > 1 || is_fresh {
         return Ok(None);
     }
     let names = certificate.subject_alternative_name()?.into_iter().flat_map(|found| &found.value.general_names);

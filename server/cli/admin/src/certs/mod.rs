@@ -287,7 +287,9 @@ impl Issue {
         add_names(&mut subject.names, &names);
         let files = key_files(stem);
         let is_own = issuer == authority.own.subject;
-        if policy.is_due(&old)? {
+        if policy.is_due(&old)?
+            || (is_own && authority.is_postdated(&old, trireme_process::clock::now_us() / 1_000_000)?)
+        {
             if !is_own {
                 files.iter().try_for_each(|file| keep_copy(file, ""))?;
             }
