@@ -23,7 +23,7 @@ pub enum CertifiedClient {
     User(Identity),
     /// The user in its subject, by a CA of `--client-ca-file`.
     ForeignUser(Identity),
-    /// A node whose certificate of the cluster's own CA has expired. It is anonymous, but may ask for a new one.
+    /// A node whose certificate of the cluster's own CA has expired, or is not valid yet. It is anonymous, but may ask for a new one.
     ExpiredNode,
     /// A node whose certificate is of a CA that the cluster has retired. It is anonymous too, and may ask for a new one.
     NodeOfRetiredCa,
@@ -108,7 +108,7 @@ impl ServerTls for ApiTls {
             let last_second = UnixTime::since_unix_epoch(Duration::from_secs(node.not_after_s.try_into().ok()?));
             let was_valid = |ca: &Arc<dyn ClientCertVerifier>| ca.verify_client_cert(own, &[], last_second).is_ok();
             if was_valid(&self.own) {
-                return (last_second < UnixTime::now()).then_some(CertifiedClient::ExpiredNode);
+                return Some(CertifiedClient::ExpiredNode);
             }
             return self.retired.as_ref().is_some_and(was_valid).then_some(CertifiedClient::NodeOfRetiredCa);
         }

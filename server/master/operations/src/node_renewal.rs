@@ -3,6 +3,8 @@
 //! The expired certificate is good for this call alone, while it is not revoked and its Node exists. The new one lasts only until
 //! the node has asked for a regular one by a CertificateSigningRequest. The same holds for a certificate of a retired CA, if it has
 //! the key that the node has recorded in its Node: a thief of that CA's key can make certificates, but none with this key.
+//!
+//! A certificate that is not valid yet, because a clock was ahead, counts as expired.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,7 +13,7 @@ use api_rest::Status;
 use axum::extract::{Request, State};
 use axum::routing::post;
 use axum::{Json, Router};
-use raft_node::Node;
+use raft_node::{Certificate, Node};
 use raft_state::store::{ReadLevel, Store};
 use trireme_https::connection_identity::ExpiredNodeCertificate;
 use trireme_pki::Subject;
@@ -44,7 +46,10 @@ async fn renew(State((node, ca)): State<Signer>, request: Request) -> Result<Jso
     // A master that is cut off may have missed a removal.
     let state = node.read(ReadLevel::Linearizable, Instant::now() + LIMIT).await;
     let state = state.map_err(|error| Status::unavailable(error.to_string()))?;
-    if node.revocations().find(&expired).is_some() {
+    // A time of issue in the future does not show that the certificate is newer than a revocation of its user.
+    let now_us = trireme_process::clock::now_us();
+    let issued_us = if expired.issued_us > now_us { i64::MIN } else { expired.issued_us };
+    if node.revocations().find(&Certificate { issued_us, ..Certificate::clone(&expired) }).is_some() {
         return Err(Status::unauthorized());
     }
     let Some(stored) = state.get(format!("/registry/core/nodes/{name}").as_bytes()) else {
@@ -56,6 +61,9 @@ async fn renew(State((node, ca)): State<Signer>, request: Request) -> Result<Jso
     }
     let authority = ca.borrow().authority.clone();
     let authority = authority.ok_or_else(|| Status::unavailable("this master has no ca.key in its --tls-dir"))?;
+    if !authority.is_valid_at(now_us / 1_000_000) {
+        return Err(Status::unavailable("the CA is not valid by this master's clock"));
+    }
     let signed = authority.sign(&request, &Subject::node(name), VALIDITY);
     let signed = signed.map_err(|error| Status::bad_request(format!("{error:#}")))?;
     tracing::info!(node = name, serial = expired.serial, "renewed an expired node certificate");

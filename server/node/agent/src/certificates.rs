@@ -187,15 +187,17 @@ impl NodeCertificates {
             let issuer = read(&certificate_file(&stem)).into_iter().next().map(|leaf| leaf.issuer);
             let is_of_earlier_ca = signer.borrow_and_update().as_ref().is_some_and(|it| Some(it) != issuer.as_ref());
             let is_of_retired_ca = is_of_earlier_ca && read(&self.ca).into_iter().all(|ca| Some(ca.subject) != issuer);
+            // The masters decide, because the clock that is wrong may be this node's.
+            let is_postdated = names.is_empty() && !is_past(&stem, 0) && self.is_refused().await.unwrap_or(false);
             let renewal = async {
-                if names.is_empty() && (is_of_retired_ca || is_past(&stem, 100)) {
+                if names.is_empty() && (is_of_retired_ca || is_postdated || is_past(&stem, 100)) {
                     return renew_expired(&self.api, &self.ca, &stem).await;
                 }
                 join::request_certificate(&client, &self.node, &names, self.flags.certificate_ttl_s)
                     .await?
                     .replace(&stem)
             };
-            if (is_of_earlier_ca || is_past(&stem, RENEW_AT_PERCENT))
+            if (is_of_earlier_ca || is_postdated || is_past(&stem, RENEW_AT_PERCENT))
                 && let Err(error) = renewal.await
             {
                 errors.add([], 1);
