@@ -13,18 +13,20 @@ use futures::future::BoxFuture;
 use http::{Request, Response, header};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::authorities::Authorities;
 use crate::error::Error;
 use crate::http1;
 use crate::proxy::Proxy;
 use crate::proxy_rules::ProxyRules;
 use crate::route::Route;
 use crate::stream::{Address, Stream};
+use crate::verifier::Verifier;
 
 type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -65,25 +67,24 @@ impl HttpClient {
     /// # Errors
     /// When the file cannot be used.
     pub fn new(ca: Option<&Path>) -> Result<Self> {
-        let mut roots = RootCertStore::empty();
-        match ca {
-            Some(path) => add_certificates(&mut roots, path).map_err(|error| Error::CaFile(path.to_owned(), error))?,
-            None => {
-                // Some of a system's authorities may be odd, and it may have none at all: then https fails, and says so.
-                roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            }
-        }
-        Ok(Self::trusting(roots))
+        Ok(Self::trusting(match ca {
+            Some(path) => read_authorities(path).map_err(|error| Error::CaFile(path.to_owned(), error))?,
+            // Some of a system's authorities may be odd, and it may have none at all: then https fails, and says so.
+            None => Authorities::new(rustls_native_certs::load_native_certs().certs),
+        }))
     }
 
     /// A client for `http://` alone, which saves reading the system's authorities.
     pub fn plain() -> Self {
-        Self::trusting(RootCertStore::empty())
+        Self::trusting(Authorities::new([]))
     }
 
-    fn trusting(roots: RootCertStore) -> Self {
+    fn trusting(authorities: Authorities) -> Self {
+        let builder = ClientConfig::builder();
+        let algorithms = builder.crypto_provider().signature_verification_algorithms;
+        let verifier = Arc::new(Verifier { authorities: Some(authorities.into()), algorithms, master_names: &[] });
         Self {
-            tls: Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()),
+            tls: Arc::new(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth()),
             proxies: ProxyRules::default(),
         }
     }
@@ -116,12 +117,9 @@ impl HttpClient {
     }
 }
 
-fn add_certificates(roots: &mut RootCertStore, path: &Path) -> io::Result<()> {
-    let pem = std::fs::read(path)?;
-    for certificate in CertificateDer::pem_slice_iter(&pem) {
-        roots.add(certificate.map_err(io::Error::other)?).map_err(io::Error::other)?;
-    }
-    Ok(())
+fn read_authorities(path: &Path) -> io::Result<Authorities> {
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&std::fs::read(path)?).collect();
+    certificates.map(Authorities::new).map_err(io::Error::other)
 }
 
 fn move_host_to_header(authority: &str, request: &mut Request<Bytes>) -> http::Result<()> {
@@ -231,6 +229,26 @@ mod tests {
             let request = Request::get(url).body(Bytes::new()).unwrap();
             let (response, ()) = tokio::join!(client.send(request, StallLimits::default()), serving);
             assert_eq!(response.is_ok(), next_byte.is_none(), "{response:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_self_signed_server_is_trusted_only_when_named() {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut params = rcgen::CertificateParams::new(["store.test".to_owned()]).unwrap();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let chain = vec![params.self_signed(&key).unwrap().der().clone()];
+        let server = rustls::ServerConfig::builder().with_no_client_auth();
+        let server = server.with_single_cert(chain.clone(), key.serialize_der().try_into().unwrap()).unwrap();
+        let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(server));
+
+        for (trusted, name, is_accepted) in
+            [(chain.clone(), "store.test", true), (chain, "other.test", false), (Vec::new(), "store.test", false)]
+        {
+            let connector = tokio_rustls::TlsConnector::from(HttpClient::trusting(Authorities::new(trusted)).tls);
+            let (near, far) = tokio::io::duplex(PIECE_BYTES);
+            let (client, _) = tokio::join!(connector.connect(name.try_into().unwrap(), near), acceptor.accept(far));
+            assert_eq!(client.is_ok(), is_accepted, "{name}");
         }
     }
 }

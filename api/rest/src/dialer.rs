@@ -18,6 +18,11 @@ pub trait Dialer: Send + Sync + 'static {
     /// connections once the client has that answer.
     fn send(&self, peer: Peer, request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, DialError>>;
 
+    /// The URL of the proxy that `HTTPS_PROXY` and `NO_PROXY` choose for a URL.
+    fn environment_proxy(&self, _url: &str) -> Option<String> {
+        None
+    }
+
     /// The authorities of [`ClientCertificate::FrontProxy`], PEM; `None` when this dialer has no such certificate.
     fn front_proxy_ca(&self) -> Option<&str> {
         None
@@ -37,7 +42,7 @@ pub struct Peer {
     pub is_claimed: bool,
     /// `None` for plain HTTP.
     pub tls: Option<Tls>,
-    /// The proxy that leads to it, from a kubeconfig's `proxy-url`.
+    /// The proxy that leads to it, from a kubeconfig's `proxy-url` or the environment.
     pub proxy: Option<Arc<Proxy>>,
 }
 

@@ -185,11 +185,14 @@ impl Endpoint {
         tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(DialError::Timeout))
     }
 
-    /// Gets a document, and returns the body of a successful answer. Redirects are followed, within `https`.
+    /// Gets a document, and returns the body of a successful answer. Redirects are followed, within `https`. Each server is
+    /// reached through the environment's proxy for it.
     pub async fn get(&self, api: &Api, accept: &str, timeout: Duration) -> Result<Bytes, DialError> {
         let exchange = async {
             let (mut endpoint, mut redirects) = (self.clone(), 0..REDIRECTS_MAX);
             loop {
+                endpoint.proxy =
+                    api.config.dialer.environment_proxy(&endpoint.to_string()).map(|url| Arc::new(Proxy(url)));
                 let request = Request::get(&endpoint.path).header(header::ACCEPT, accept).body(Body::empty())?;
                 let response = endpoint.send(api, request).await?;
                 let Some((next, _)) = endpoint.redirected(&response).zip(redirects.next()) else {

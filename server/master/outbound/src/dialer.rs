@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use api_http::{Address, Proxy, Route, Stream, http1};
+use api_http::{Address, Proxy, ProxyRules, Route, Stream, connect_any, http1};
 use api_rest::outbound::{ClientCertificate, DialError, Dialer, Peer, Tls, Trust};
 use axum::body::Body;
 use http::{Request, Response, StatusCode, header};
@@ -14,7 +14,6 @@ use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use raft_state::store::BoxFuture;
-use tokio::net::TcpStream;
 use trireme_net::tcp;
 use trireme_pki::CertifiedKey;
 use trireme_pki::credentials::MasterIdentity;
@@ -124,7 +123,7 @@ impl NetworkDialer {
         {
             return Ok(stream);
         }
-        let stream = TcpStream::connect(&resolve(peer).await?[..]).await?;
+        let stream = connect_any(resolve(peer).await?).await?;
         tcp::set_options(&stream)?;
         Ok(Box::new(stream))
     }
@@ -136,6 +135,10 @@ impl Dialer for NetworkDialer {
         Box::pin(async {
             dialer.exchange(peer, request).await.map_err(|error| DialError::Transport(format!("{error:#}")))
         })
+    }
+
+    fn environment_proxy(&self, url: &str) -> Option<String> {
+        ProxyRules::from_environment().proxy_for(&url.parse().ok()?)
     }
 
     fn front_proxy_ca(&self) -> Option<&str> {

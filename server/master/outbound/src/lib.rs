@@ -2,7 +2,6 @@
 
 mod abrupt_close;
 mod agent_tunnels;
-mod authorities;
 mod dialer;
 mod front_proxy;
 mod pool;

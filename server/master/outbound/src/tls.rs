@@ -3,20 +3,15 @@
 use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result, ensure};
+use api_http::{Authorities, Verifier};
 use api_rest::outbound::{ClientCertificate, Tls, Trust};
 use parking_lot::Mutex;
 use raft_node::PEER_NAME;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_name;
-use rustls::crypto::{verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key};
+use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use trireme_pki::credentials::MasterIdentity;
-use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
-use crate::authorities::Authorities;
 use crate::front_proxy::FrontProxy;
 use crate::signatures::ALGORITHMS;
 
@@ -48,7 +43,10 @@ impl Credentials {
             Trust::Cluster => Some(authorities_in(master.ca_pem.as_bytes())?),
             Trust::Unverified => None,
         };
-        let verifier = Verifier { authorities, refuses_masters: tls.certificate == ClientCertificate::KubeletClient };
+        // A Node may claim a master's address. Requests through `nodes/proxy` must not arrive there with a master's certificate.
+        let master_names: &[&str] =
+            if tls.certificate == ClientCertificate::KubeletClient { &MASTER_NAMES } else { &[] };
+        let verifier = Verifier { authorities, algorithms: *ALGORITHMS, master_names };
         let builder = ClientConfig::builder().dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let front_proxy = &self.front_proxy.client;
         let (chain, key) = match &tls.certificate {
@@ -71,70 +69,34 @@ fn authorities_in(pem: &[u8]) -> Result<Arc<Authorities>> {
     Ok(Arc::new(authorities))
 }
 
-#[derive(Debug)]
-struct Verifier {
-    /// `None` accepts any certificate.
-    authorities: Option<Arc<Authorities>>,
-    /// A Node may claim a master's address. Requests through `nodes/proxy` must not arrive there with a master's certificate.
-    refuses_masters: bool,
-}
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
 
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let has_name = |name: &str| {
-            let (Ok(leaf), Ok(name)) = (ParsedCertificate::try_from(leaf), name.try_into()) else { return false };
-            verify_server_name(&leaf, &name).is_ok()
-        };
-        if self.refuses_masters && MASTER_NAMES.into_iter().any(has_name) {
-            return Err(Error::General("the server is a master, not a kubelet".to_owned()));
+    use rustls::client::danger::ServerCertVerifier;
+    use rustls::pki_types::UnixTime;
+
+    use super::*;
+
+    /// In 2036: the short-lived authority has expired, and nothing else.
+    const NOW: UnixTime = UnixTime::since_unix_epoch(Duration::from_secs(2_100_000_000));
+
+    #[test]
+    fn chains_are_judged_as_go_judges_them() {
+        for case in include_str!("chains.txt").split("\n# ").skip(1) {
+            let title = case.lines().next().unwrap();
+            let mut certificates = CertificateDer::pem_slice_iter(case.as_bytes()).map(Result::unwrap);
+            let (authorities, leaf) = (Authorities::new(certificates.next()), certificates.next().unwrap());
+            let verifier =
+                Verifier { authorities: Some(authorities.into()), algorithms: *ALGORITHMS, master_names: &[] };
+            let verify = |leaf: &[u8], name: &str| {
+                verifier.verify_server_cert(&leaf.into(), &[], &name.try_into().unwrap(), &[], NOW)
+            };
+            assert_eq!(verify(&leaf, "hook").is_ok(), title.starts_with("accepted"), "{title}");
+            assert!(verify(&leaf, "other").is_err(), "{title}");
+            let (mut forged, name) = (leaf.to_vec(), leaf.windows(4).rposition(|part| part == b"hook").unwrap());
+            forged[name] = b'b';
+            assert!(verify(&forged, "book").is_err(), "{title}");
         }
-        if let Some(authorities) = &self.authorities {
-            authorities.verify(leaf, intermediates, name, now)?;
-        }
-        Ok(ServerCertVerified::assertion())
     }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let Some(old) = of_version_1(certificate) else {
-            return verify_tls12_signature(message, certificate, signature, &ALGORITHMS);
-        };
-        let (key, schemes) = (&old.public_key().subject_public_key.data, ALGORITHMS.mapping.iter());
-        let mut algorithms = schemes.filter(|(scheme, _)| *scheme == signature.scheme).flat_map(|(_, all)| *all);
-        let is_signed = algorithms.any(|one| one.verify_signature(key, message, signature.signature()).is_ok());
-        is_signed.then(HandshakeSignatureValid::assertion).ok_or_else(|| CertificateError::BadSignature.into())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let Some(old) = of_version_1(certificate) else {
-            return verify_tls13_signature(message, certificate, signature, &ALGORITHMS);
-        };
-        verify_tls13_signature_with_raw_key(message, &old.public_key().raw.into(), signature, &ALGORITHMS)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        ALGORITHMS.supported_schemes()
-    }
-}
-
-/// webpki reads no certificate of version 1. It has no names, so only a server that is not verified gets this far with one.
-fn of_version_1<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
-    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-    (parsed.version() == X509Version::V1).then_some(parsed)
 }

@@ -5,13 +5,16 @@ use std::time::Duration;
 
 use api_json::{Value, json};
 use api_rest::access::{ActiveAuthentication, AuthenticationConfiguration, ReviewWebhook};
-use api_rest::outbound::InProcess;
+use api_rest::outbound::{DialError, Dialer, InProcess, Peer};
+use axum::body::Body;
 use axum::response::Redirect;
 use axum::routing::get;
 use axum::{Json, Router};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use futures::FutureExt;
+use futures::future::BoxFuture;
+use http::{Request, Response};
 use parking_lot::Mutex;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
@@ -88,8 +91,22 @@ async fn an_id_token_is_checked_and_mapped_to_a_user() {
     assert_eq!([user(&new, "ES256", &claims).await, user(&old, "ES256", &claims).await], [expected, Value::Null]);
 }
 
+/// A network in which `cdn.test`, and no other host, is behind a proxy.
+struct Proxied(InProcess);
+
+impl Dialer for Proxied {
+    fn send(&self, peer: Peer, request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, DialError>> {
+        assert_eq!(peer.proxy.is_some(), peer.host == "cdn.test");
+        self.0.send(peer, request)
+    }
+
+    fn environment_proxy(&self, url: &str) -> Option<String> {
+        url.starts_with("https://cdn.test").then(|| "http://proxy.test".to_owned())
+    }
+}
+
 #[tokio::test(start_paused = true)]
-async fn keys_may_be_slow_and_behind_redirects() {
+async fn keys_may_be_slow_and_behind_redirects_and_a_proxy() {
     let key = key();
     let published = documents(&key);
     let issuer = Router::new()
@@ -98,7 +115,7 @@ async fn keys_may_be_slow_and_behind_redirects() {
         .fallback(move || tokio::time::sleep(Duration::from_secs(6)).map(|()| Json(published)));
     let first =
         server(|access| access.authentication = ActiveAuthentication::new(CONFIGURATION.parse().unwrap())).await;
-    let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(issuer))).await;
+    let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(Proxied(InProcess(issuer)))).await;
     let claims = json!({
         "iss": "https://idp.test", "aud": "cluster", "exp": "100000000000", "hd": "a", "email": "e", "roles": "x",
     });

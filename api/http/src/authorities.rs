@@ -16,11 +16,11 @@ use rustls::{CertificateError, Error, RootCertStore};
 use x509_parser::oid_registry::OID_X509_EXT_BASIC_CONSTRAINTS;
 use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
-use crate::signatures::ALGORITHMS;
+type Algorithms = &'static [&'static dyn SignatureVerificationAlgorithm];
 
 /// Trusted certificates.
 #[derive(Debug)]
-pub(super) struct Authorities(Vec<Trusted>);
+pub struct Authorities(Vec<Trusted>);
 
 #[derive(Debug)]
 struct Trusted {
@@ -45,20 +45,22 @@ impl Trusted {
 
 impl Authorities {
     /// Those that can be read.
-    pub(super) fn new(certificates: impl IntoIterator<Item = CertificateDer<'static>>) -> Self {
+    pub fn new(certificates: impl IntoIterator<Item = CertificateDer<'static>>) -> Self {
         Self(certificates.into_iter().filter_map(Trusted::read).collect())
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    /// Whether none could be read.
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn verify(
+    pub(crate) fn verify(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         now: UnixTime,
+        algorithms: Algorithms,
     ) -> Result<(), Error> {
         let is_valid = |trusted: &Trusted| trusted.validity.contains(&now.as_secs().cast_signed());
         match self.0.iter().find(|trusted| trusted.der == *leaf) {
@@ -66,7 +68,7 @@ impl Authorities {
             Some(_) => return Err(CertificateError::Expired.into()),
             None => {
                 let roots = self.0.iter().filter(|trusted| is_valid(trusted)).filter_map(|root| root.anchor.clone());
-                verify_chain(leaf, intermediates, &roots.collect(), now)?;
+                verify_chain(leaf, intermediates, &roots.collect(), now, algorithms)?;
             }
         }
         verify_server_name(&ParsedCertificate::try_from(leaf)?, name)
@@ -80,14 +82,15 @@ fn verify_chain(
     intermediates: &[CertificateDer<'_>],
     roots: &RootCertStore,
     now: UnixTime,
+    algorithms: Algorithms,
 ) -> Result<(), Error> {
     let verify = |leaf: &CertificateDer<'_>, algorithms: &[&dyn SignatureVerificationAlgorithm]| {
         let leaf = ParsedCertificate::try_from(leaf)?;
         verify_server_cert_signed_by_trust_anchor(&leaf, roots, intermediates, now, algorithms)
     };
-    let Some((copy, signed_at)) = without_ca_flag(leaf) else { return verify(leaf, ALGORITHMS.all) };
+    let Some((copy, signed_at)) = without_ca_flag(leaf) else { return verify(leaf, algorithms) };
     let (shown, signed) = (&copy[signed_at.clone()], &leaf[signed_at]);
-    let adapted: Vec<_> = ALGORITHMS.all.iter().map(|inner| OverOriginal { inner: *inner, shown, signed }).collect();
+    let adapted: Vec<_> = algorithms.iter().map(|inner| OverOriginal { inner: *inner, shown, signed }).collect();
     let algorithms: Vec<&dyn SignatureVerificationAlgorithm> = adapted.iter().map(|one| one as _).collect();
     verify(&copy[..].into(), &algorithms)
 }
@@ -123,33 +126,5 @@ impl SignatureVerificationAlgorithm for OverOriginal<'_> {
 
     fn signature_alg_id(&self) -> AlgorithmIdentifier {
         self.inner.signature_alg_id()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use rustls::pki_types::pem::PemObject;
-
-    use super::*;
-
-    /// In 2036: the short-lived authority has expired, and nothing else.
-    const NOW: UnixTime = UnixTime::since_unix_epoch(Duration::from_secs(2_100_000_000));
-
-    #[test]
-    fn chains_are_judged_as_go_judges_them() {
-        for case in include_str!("chains.txt").split("\n# ").skip(1) {
-            let title = case.lines().next().unwrap();
-            let mut certificates = CertificateDer::pem_slice_iter(case.as_bytes()).map(Result::unwrap);
-            let (authorities, leaf) = (Authorities::new(certificates.next()), certificates.next().unwrap());
-            let verify =
-                |leaf: &[u8], name: &str| authorities.verify(&leaf.into(), &[], &name.try_into().unwrap(), NOW);
-            assert_eq!(verify(&leaf, "hook").is_ok(), title.starts_with("accepted"), "{title}");
-            assert!(verify(&leaf, "other").is_err(), "{title}");
-            let (mut forged, name) = (leaf.to_vec(), leaf.windows(4).rposition(|part| part == b"hook").unwrap());
-            forged[name] = b'b';
-            assert!(verify(&forged, "book").is_err(), "{title}");
-        }
     }
 }
