@@ -28,6 +28,14 @@ pub(crate) fn begin(api: &Arc<Api>, sender: Option<&Identity>, request: &Request
     Record::begin(api, sender, Attributes { verb, path: request.uri().path(), ..Attributes::default() }, request)
 }
 
+/// Records a call that is refused before its message, which names the verb and the object, is read.
+pub(crate) fn record_failed_login(api: &Arc<Api>, request: &Request, status: &Status) {
+    let attributes = Attributes { verb: "post", path: request.uri().path(), ..Attributes::default() };
+    if let Some(record) = Record::begin(api, None, attributes, request) {
+        drop(record.respond(Err(status.clone())));
+    }
+}
+
 /// Ends a record. A refusal of gRPC travels in the headers of a response of 200, and is recorded by what it means.
 pub(crate) fn end(record: Record, answer: Result<Response, Status>) -> Response {
     match answer {

@@ -65,7 +65,7 @@ impl Api {
     /// # Errors
     /// Without valid credentials, and when the body is too large or too slow.
     pub async fn read_authenticated(
-        &self,
+        self: &Arc<Self>,
         mut request: Request,
         bytes_max: usize,
         deadline: Instant,
@@ -76,7 +76,10 @@ impl Api {
                 || self.config.access.anonymous && with_policy(self, |rbac| rbac.opens_objects_to_anonymous());
             if sender.is_some() || is_open() { Ok(sender) } else { Err(Status::unauthorized()) }
         });
-        let sender = sender.inspect_err(|_| self.metrics.access.authentication(false))?;
+        let sender = sender.inspect_err(|status| {
+            self.metrics.access.authentication(false);
+            grpc_call::record_failed_login(self, &request, status);
+        })?;
         let held = self.tenants.admit(&self.store, sender.as_ref().unwrap_or(&Identity::anonymous()))?;
         let (mut head, sent) = request.into_parts();
         if let Some(sender) = sender {

@@ -1,6 +1,7 @@
 //! The audit log.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use api_json::{Value, json};
 use api_rest::access::{Audit, AuditLog};
@@ -50,4 +51,20 @@ async fn events_hold_what_the_policy_asks_for() {
     assert_eq!(forbidden["annotations"]["authorization.k8s.io/decision"], "forbid");
     assert_eq!(unknown["responseStatus"]["code"], 401);
     assert_eq!([&started["stage"], &ended["stage"]], ["ResponseStarted", "ResponseComplete"]);
+}
+
+#[tokio::test]
+async fn a_failed_login_to_grpc_is_recorded() {
+    let events = Arc::<Events>::default();
+    let policy =
+        "{apiVersion: audit.k8s.io/v1, kind: Policy, omitStages: [RequestReceived], rules: [{level: Metadata}]}";
+    let audit = Audit { policy: Arc::new(policy.parse().unwrap()), log: Some(events.clone()), webhook: None };
+    let server = server(|access| access.audit = Some(audit)).await;
+    let call = http::Request::post("/trireme.v1.Objects/Get").header("authorization", "Bearer wrong");
+    let deadline = Instant::now() + Duration::from_secs(60);
+    server.api.read_authenticated(call.body("".into()).unwrap(), 0, deadline).await.unwrap_err();
+
+    let [event] = events.0.lock().clone().try_into().unwrap();
+    assert_eq!(event["requestURI"], "/trireme.v1.Objects/Get");
+    assert_eq!(event["responseStatus"]["code"], 401);
 }
