@@ -7,6 +7,7 @@ pub mod confirmation;
 pub mod log_filter;
 pub mod open_files;
 pub mod shutdown;
+pub mod size_flag;
 pub mod systemd;
 pub mod units;
 

@@ -13,6 +13,7 @@ pub(crate) struct Args {
     history_keep: Duration,
     /// Maximum uncompressed size of the history. The busiest objects lose their oldest changes first. Must match on all masters.
     #[arg(long, default_value_t = HistoryOptions::default().budget_bytes, env = "TRIREME_HISTORY_BYTES")]
+    #[arg(value_parser = trireme_process::size_flag::bytes)]
     history_bytes: u64,
     /// Resources to exclude in addition to Leases: `events,endpointslices.discovery.k8s.io`. Must match on all masters.
     #[arg(long, value_name = "RESOURCES", value_delimiter = ',', value_parser = resource, env = "TRIREME_HISTORY_EXCLUDE")]

@@ -57,11 +57,11 @@ pub struct Args {
     pub(super) encryption_provider_config: Option<PathBuf>,
     /// Log growth in bytes that triggers a snapshot.
     #[arg(long, default_value_t = Limits::default().snapshot_log_bytes, env = "TRIREME_SNAPSHOT_LOG_BYTES")]
-    #[arg(help_heading = "Storage")]
+    #[arg(help_heading = "Storage", value_parser = trireme_process::size_flag::bytes)]
     pub(super) snapshot_log_bytes: u64,
     /// Refuse writes when the disk of --data-dir has fewer free bytes than this.
     #[arg(long, default_value_t = Limits::default().reserve_bytes, env = "TRIREME_DISK_RESERVE")]
-    #[arg(help_heading = "Storage")]
+    #[arg(help_heading = "Storage", value_parser = trireme_process::size_flag::bytes)]
     pub(super) disk_reserve: u64,
     /// Store size at which writes that grow it are refused: bytes, 512Mi or 8Gi. Must match on all masters. [default: about 40%
     /// of the smallest voter's memory]
@@ -70,7 +70,7 @@ pub struct Args {
     pub(super) memory_budget: Option<u64>,
     /// Bytes of log to keep before the latest snapshot, for lagging members; in a large store, for each 512 MiB.
     #[arg(long, default_value_t = Limits::default().keep_log_bytes, env = "TRIREME_KEEP_LOG_BYTES")]
-    #[arg(help_heading = "Storage")]
+    #[arg(help_heading = "Storage", value_parser = trireme_process::size_flag::bytes)]
     pub(super) keep_log_bytes: u64,
     /// Interval between integrity checks of --data-dir: 6h, or seconds; 0 disables them.
     #[arg(long, value_name = "TIME", default_value_t = Scrub::default().every.as_secs(), value_parser = api_duration::flag::seconds::<u64>,
@@ -170,10 +170,10 @@ pub struct Args {
 
 /// Parses a budget. A new cluster's own objects need most of a MiB, so less is a mistake, such as a missing unit.
 fn budget_bytes(text: &str) -> Result<u64, &'static str> {
-    let units = [("Ki", 1 << 10), ("Mi", 1 << 20), ("Gi", 1 << 30), ("Ti", 1 << 40), ("", 1)];
-    let bytes =
-        units.iter().find_map(|(unit, factor)| text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(*factor));
-    bytes.filter(|bytes| *bytes >= 1 << 20).ok_or("expected a size of at least 1Mi, such as 512Mi or 8Gi")
+    trireme_process::size_flag::bytes(text)
+        .ok()
+        .filter(|bytes| *bytes >= 1 << 20)
+        .ok_or("expected a size of at least 1Mi, such as 512Mi or 8Gi")
 }
 
 fn client_url(text: &str) -> Result<String, &'static str> {
