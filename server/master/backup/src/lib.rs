@@ -76,9 +76,9 @@ pub struct Args {
 }
 
 fn size_bytes(text: &str) -> Result<u64, &'static str> {
-    let in_unit = |(unit, factor): (&str, u64)| text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(factor);
-    let bytes = [("Mi", 1 << 20), ("Gi", 1 << 30), ("Ti", 1 << 40)].into_iter().find_map(in_unit);
-    if text == "0" { Ok(0) } else { bytes.ok_or("expected a size such as 512Mi or 8Gi, or 0") }
+    let bytes = trireme_process::size_flag::bytes(text)?;
+    // Less is a mistake, such as a missing unit.
+    if bytes == 0 || bytes >= 1 << 20 { Ok(bytes) } else { Err("expected a size of at least 1Mi, or 0") }
 }
 
 impl Args {
