@@ -100,8 +100,14 @@ impl EncryptionConfig {
     }
 
     fn parse(text: &[u8]) -> Result<Self, String> {
-        // The parser's message may quote a key.
-        let file = api_schema::parse::yaml(text).map_err(|_| "invalid YAML")?.value;
+        // The parser's message may quote a key, so only its line number is shown.
+        let without_quotes = |message: String| {
+            let line =
+                message.split_once("yaml: line ").and_then(|(_, rest)| rest.split_once(':')?.0.parse::<u32>().ok());
+            let place = line.map(|line| format!(" at line {line}")).unwrap_or_default();
+            format!("invalid YAML{place}{}", trireme_process::config_file::whitespace_hint(text))
+        };
+        let file = api_schema::parse::yaml(text).map_err(|error| without_quotes(error.to_string()))?.value;
         if file["kind"] != "EncryptionConfiguration" {
             return Err("not an EncryptionConfiguration".to_owned());
         }
@@ -231,5 +237,11 @@ mod tests {
             let reason = parse(&[(resources, providers)]).unwrap_err();
             assert!(reason.contains(expected), "{resources} {providers}: {reason}");
         }
+    }
+
+    #[test]
+    fn a_syntax_error_names_its_line_and_quotes_nothing() {
+        let error = EncryptionConfig::parse(b"kind: EncryptionConfiguration\nresources:\n- *.example.com\n").err();
+        assert_eq!(error.as_deref(), Some("invalid YAML at line 3"));
     }
 }
