@@ -53,7 +53,13 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         let current = args.access.current()?;
         let access = args.access.options_of(&current)?;
         let client = Client::new(access.clone())?;
-        let mut server = args.server.unwrap_or_else(|| format!("https://{}", access.endpoints[0]));
+        let in_use = format!("https://{}", access.endpoints[0]);
+        let mut server = args.server.unwrap_or_else(|| in_use.clone());
+        if server != in_use {
+            eprintln!(
+                "note: the masters' certificates must name the host of {server}; `trireme install --san HOST` on each master adds it"
+            );
+        }
         if let Some(moment) = args.at {
             client
                 .get(&format!("{}/api", moment.root()))
