@@ -1,8 +1,11 @@
 //! Cluster metadata beside the membership: which member ids were allocated, which are retired, the tokens to join with, and
-//! revocations of certificates.
+//! [records](record) of several kinds.
 //!
 //! The current membership belongs to the Raft log. This part takes no revision and has no keys.
 
+pub mod backup_timeline;
+pub mod etcd_alarm;
+pub mod record;
 pub mod request_table;
 pub mod revocation;
 pub mod setting;
@@ -55,11 +58,11 @@ pub enum ClusterMetadataChange {
     LastId(u64),
     /// The member with this id was removed: the id is never used again.
     Retired(u64),
-    /// A token was created or revoked.
+    /// A token or a record was stored or deleted.
     Token(String, Option<JoinToken>),
 }
 
-/// Member ids and join tokens. O(1) to clone.
+/// Member ids, join tokens and records. O(1) to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterMetadata {
     last_id: u64,
@@ -83,16 +86,6 @@ impl ClusterMetadata {
     /// All ids of removed members.
     pub fn retired(&self) -> &OrdSet<u64> {
         &self.retired
-    }
-
-    /// A token by its public part.
-    pub fn token(&self, id: &str) -> Option<&JoinToken> {
-        self.tokens.get(id)
-    }
-
-    /// All tokens by their public parts.
-    pub fn tokens(&self) -> &OrdMap<String, JoinToken> {
-        &self.tokens
     }
 
     /// Applies a change.

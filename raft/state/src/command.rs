@@ -3,6 +3,7 @@
 //! bincode writes them by the order of fields and variants: new ones go to the end.
 
 pub mod feature;
+pub mod request_id;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -64,7 +65,7 @@ pub enum Command {
     },
     /// Allocate a member id that no member has had.
     AllocateMemberId,
-    /// Create or revoke a token to join the cluster with.
+    /// Create or revoke a token to join the cluster with. [Records](crate::MetadataRecord) build this command too.
     JoinToken {
         /// The token's public part.
         id: String,

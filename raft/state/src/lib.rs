@@ -38,11 +38,15 @@ pub mod watch_cache;
 pub use apply::premise::{Policies, Premise, is_policy};
 pub use apply::{ApplyResult, State};
 pub use charge::Charge;
-pub use cluster_metadata::request_table::{RequestId, RequestRecord};
+pub use cluster_metadata::backup_timeline::BackupTimeline;
+pub use cluster_metadata::etcd_alarm::EtcdAlarm;
+pub use cluster_metadata::record::MetadataRecord;
+pub use cluster_metadata::request_table::RequestRecord;
 pub use cluster_metadata::revocation::{Revocation, RevocationKind};
 pub use cluster_metadata::setting::ClusterSetting;
 pub use cluster_metadata::{ClusterMetadata, ClusterMetadataChange, JoinToken};
 pub use command::feature::{FEATURE_LEVEL, Feature};
+pub use command::request_id::RequestId;
 pub use command::{
     Action, Attribution, Author, Command, CommandId, Expect, HistoryCommand, ObjectCommand, SequencedCommand,
 };

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 
 use crate::cluster_metadata::ClusterMetadata;
-use crate::cluster_metadata::request_table::{RequestId, RequestRecord, RequestsByKey};
+use crate::cluster_metadata::request_table::{RequestRecord, RequestsByKey};
+use crate::command::request_id::RequestId;
 use crate::entry::Entry;
 use crate::entry_tree::{self, EntryTree, Gap};
 use crate::event::Event;

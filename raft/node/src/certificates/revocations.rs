@@ -122,8 +122,8 @@ impl Revocations {
 
 #[cfg(test)]
 mod tests {
-    use raft_state::ClusterMetadataChange;
     use raft_state::store::Member;
+    use raft_state::{ClusterMetadataChange, MetadataRecord};
 
     use super::*;
     use crate::certificates::certificate::MASTERS_GROUP;

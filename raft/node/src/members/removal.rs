@@ -1,7 +1,7 @@
 //! Removal of a member: it revokes the member's certificates, so that the machine stays out until it gets a token.
 
 use raft_state::store::{MemberKind, ReadLevel};
-use raft_state::{ClusterMetadata, Revocation, RevocationKind};
+use raft_state::{ClusterMetadata, MetadataRecord, Revocation, RevocationKind};
 use tokio::time::Instant;
 
 use crate::certificates::certificate::{Certificate, now_us};

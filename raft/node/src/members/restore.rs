@@ -9,7 +9,8 @@ use raft_log::{Identity, StateStore};
 use raft_state::object_history::HistoryDelta;
 use raft_state::store::Member;
 use raft_state::{
-    ClusterMetadataChange, Keyring, Lease, RevisionKey, Revocation, Scalars, State, StateDelta, VersionRecord,
+    ClusterMetadataChange, Keyring, Lease, MetadataRecord, RevisionKey, Revocation, Scalars, State, StateDelta,
+    VersionRecord,
 };
 
 use crate::state::applied::encode_applied;

@@ -1,7 +1,7 @@
 //! The request table: outcomes of writes that clients gave an id, so that a retry through any master is applied once.
 //!
 //! Its size bounds it, and no clock does: a master with a wrong clock must not make the cluster forget ids.
-//! Each record is stored and hashed as a row of the table of join tokens, so builds of every level can open and compare the state.
+//! Each record is stored and hashed as a [`MetadataRecord`], so builds of every level can open and compare the state.
 //! Backups leave the records out.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,26 +10,14 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterMetadataChange, JoinToken};
-use crate::{Outcome, Revision};
+use super::ClusterMetadataChange;
+use super::record::{MetadataRecord, RecordValue};
+use crate::{Outcome, RequestId, Revision};
 
 /// The bound of the table: about 100,000 records. Like the next constant, it is part of the log's format.
 const BYTES_MAX: usize = 32 << 20;
 /// What a record takes in memory beside its note, with the indexes.
 const RECORD_BYTES: usize = 288;
-/// The ids of join tokens are hexadecimal, so none begins with this.
-const ROW_PREFIX: &str = "request/";
-
-/// The id that a client gave a write, as digests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RequestId {
-    /// The user. Users share the table fairly.
-    pub user: u64,
-    /// The user together with the id.
-    pub key: [u8; 16],
-    /// The request, which a retry must repeat.
-    pub content: [u8; 16],
-}
 
 /// What the cluster remembers of a write with an id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,24 +36,40 @@ impl RequestRecord {
     fn size_bytes(&self) -> usize {
         RECORD_BYTES + self.note.len()
     }
+}
 
-    /// The fields in hexadecimal, a space, and the note.
-    fn row(&self) -> JoinToken {
-        let fields = (&self.id, self.revision_before, &self.outcome);
-        let bytes = bincode::serde::encode_to_vec(fields, bincode::config::standard()).expect("numbers can be encoded");
-        let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-        let mut name: String = digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect();
-        name.extend([" ", &self.note]);
-        JoinToken { hash: [0; 32], replica: false, name: Some(name), expires_s: u64::MAX }
+/// A record with its place in the order of writes.
+#[derive(Debug, PartialEq, Eq)]
+struct NumberedRequest {
+    number: u64,
+    record: Arc<RequestRecord>,
+}
+
+impl MetadataRecord for NumberedRequest {
+    const PREFIX: &'static str = "request/";
+
+    fn key(&self) -> String {
+        format!("{:020}", self.number)
     }
 
-    fn from_row(row: &JoinToken) -> Option<Self> {
-        let (digits, note) = row.name.as_ref()?.split_once(' ')?;
+    /// The fields in hexadecimal, a space, and the note.
+    fn encode(&self) -> RecordValue {
+        let fields = (&self.record.id, self.record.revision_before, &self.record.outcome);
+        let bytes = bincode::serde::encode_to_vec(fields, bincode::config::standard()).expect("numbers can be encoded");
+        let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+        let mut text: String = digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect();
+        text.extend([" ", &self.record.note]);
+        RecordValue::of_text(text)
+    }
+
+    fn decode(key: &str, value: RecordValue) -> Option<Self> {
+        let (digits, note) = value.text.as_ref()?.split_once(' ')?;
         let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
         let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect::<Option<_>>()?;
         let (fields, _) = bincode::serde::decode_from_slice(&bytes, bincode::config::standard()).ok()?;
         let (id, revision_before, outcome) = fields;
-        Some(Self { id, revision_before, outcome, note: note.to_owned() })
+        let record = Arc::new(RequestRecord { id, revision_before, outcome, note: note.to_owned() });
+        Some(Self { number: key.parse().ok()?, record })
     }
 }
 
@@ -89,9 +93,7 @@ pub(crate) struct RequestTable {
 impl RequestTable {
     /// Loads a stored row. Returns false if it is no record.
     pub(crate) fn load(&mut self, change: &ClusterMetadataChange) -> bool {
-        let ClusterMetadataChange::Token(id, row) = change else { return false };
-        let Some(number) = id.strip_prefix(ROW_PREFIX).and_then(|number| number.parse().ok()) else { return false };
-        let Some(record) = row.as_ref().and_then(RequestRecord::from_row) else { return false };
+        let Some(NumberedRequest { number, record }) = change.record() else { return false };
         self.insert(number, record);
         true
     }
@@ -104,7 +106,7 @@ impl RequestTable {
         {
             changes.extend(self.remove(evicted));
         }
-        changes.push(self.insert(number, record));
+        changes.push(self.insert(number, Arc::new(record)));
     }
 
     /// The oldest record if it is from before the last compaction, else the oldest one of the user who takes the most room.
@@ -117,26 +119,24 @@ impl RequestTable {
         self.by_user.range((*user, 0)..).next().map(|(_, number)| *number)
     }
 
-    fn insert(&mut self, number: u64, record: RequestRecord) -> ClusterMetadataChange {
-        let id = row_id(number);
-        let row = record.row();
-        self.sum = self.sum.wrapping_add(row.digest(&id));
+    fn insert(&mut self, number: u64, record: Arc<RequestRecord>) -> ClusterMetadataChange {
+        let change = NumberedRequest { number, record: record.clone() }.change();
+        self.sum = self.sum.wrapping_add(change.record_digest());
         self.account(record.id.user, record.size_bytes(), 0);
         self.by_user.insert((record.id.user, number));
-        let record = Arc::new(record);
         self.by_key.insert(record.id.key, record.clone());
         self.by_number.insert(number, record);
-        ClusterMetadataChange::Token(id, Some(row))
+        change
     }
 
     fn remove(&mut self, number: u64) -> Option<ClusterMetadataChange> {
         let record = self.by_number.remove(&number)?;
-        let id = row_id(number);
-        self.sum = self.sum.wrapping_sub(record.row().digest(&id));
+        let stored = NumberedRequest { number, record: record.clone() };
+        self.sum = self.sum.wrapping_sub(stored.change().record_digest());
         self.account(record.id.user, 0, record.size_bytes());
         self.by_user.remove(&(record.id.user, number));
         self.by_key.remove(&record.id.key);
-        Some(ClusterMetadataChange::Token(id, None))
+        Some(ClusterMetadataChange::deleting(&stored))
     }
 
     fn account(&mut self, user: u64, added_bytes: usize, removed_bytes: usize) {
@@ -151,10 +151,6 @@ impl RequestTable {
     }
 }
 
-fn row_id(number: u64) -> String {
-    format!("{ROW_PREFIX}{number:020}")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -167,10 +163,11 @@ mod tests {
 
     #[test]
     fn a_record_keeps_its_stored_form() {
-        let record = record(7, 8, "a note");
+        let record = NumberedRequest { number: 3, record: Arc::new(record(7, 8, "a note")) };
         let stored = "0708080808080808080808080808080808abababababababababababababababab080009 a note";
-        assert_eq!(record.row().name.as_deref(), Some(stored));
-        assert_eq!(RequestRecord::from_row(&record.row()), Some(record));
+        let ClusterMetadataChange::Token(id, Some(row)) = record.change() else { panic!("no row") };
+        assert_eq!((id.as_str(), row.name.as_deref()), ("request/00000000000000000003", Some(stored)));
+        assert_eq!(record.change().record(), Some(record));
     }
 
     #[test]
@@ -190,7 +187,7 @@ mod tests {
         changes.iter().for_each(|change| of_earlier_build.apply(change));
         assert_eq!(of_earlier_build.sum(), table.sum);
         let mut loaded = RequestTable::default();
-        for (id, row) in of_earlier_build.tokens() {
+        for (id, row) in &of_earlier_build.tokens {
             assert!(loaded.load(&ClusterMetadataChange::Token(id.clone(), Some(row.clone()))));
         }
         assert_eq!((keys(&loaded), loaded.sum, loaded.bytes), (keys(&table), table.sum, BYTES_MAX));

@@ -1,13 +1,9 @@
 //! Revocations of certificates, in the cluster metadata.
 //!
-//! A revocation is stored as a row of the table of join tokens, under an id that no token can have. Every released build
-//! replicates, hashes and snapshots that table, so a revocation needs no feature level: the level is unknown while a master is
-//! down, which is when masters are removed.
+//! A revocation needs no feature level: the level is unknown while a master is down, which is when masters are removed.
 
-use crate::{ClusterMetadata, ClusterMetadataChange, Command, JoinToken};
-
-/// The beginning of the ids of revocations. Those of tokens are hexadecimal.
-const PREFIX: &str = "revoked/";
+use super::record::{MetadataRecord, RecordValue};
+use crate::ClusterMetadata;
 
 /// Which certificates a revocation is about, by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,8 +35,8 @@ impl RevocationKind {
         all.into_iter().find(|kind| kind.as_str() == word)
     }
 
-    fn row_id(self, name: &str) -> String {
-        format!("{PREFIX}{}/{name}", self.as_str())
+    fn key(self, name: &str) -> String {
+        format!("{}/{name}", self.as_str())
     }
 }
 
@@ -64,41 +60,36 @@ impl Revocation {
     pub fn new(kind: RevocationKind, name: impl Into<String>, at_us: i64) -> Self {
         Self { kind, name: name.into(), at_us, member_id: 0, kept_key: [0; 32] }
     }
+}
 
-    /// The command that stores it.
-    pub fn command(&self) -> Command {
-        Command::JoinToken { id: self.kind.row_id(&self.name), token: Some(self.row()) }
+impl MetadataRecord for Revocation {
+    const PREFIX: &'static str = "revoked/";
+
+    fn key(&self) -> String {
+        self.kind.key(&self.name)
     }
 
-    /// The change that stores it in a restored state.
-    pub fn change(&self) -> ClusterMetadataChange {
-        ClusterMetadataChange::Token(self.kind.row_id(&self.name), Some(self.row()))
+    fn encode(&self) -> RecordValue {
+        RecordValue { text: Some(format!("{} {}", self.at_us, self.member_id)), digest: self.kept_key }
     }
 
-    fn row(&self) -> JoinToken {
-        let name = Some(format!("{} {}", self.at_us, self.member_id));
-        JoinToken { hash: self.kept_key, replica: false, name, expires_s: u64::MAX }
-    }
-
-    fn from_row(id: &str, row: &JoinToken) -> Option<Self> {
-        let (kind, name) = id.strip_prefix(PREFIX)?.split_once('/')?;
-        let (at_us, member_id) = row.name.as_ref()?.split_once(' ')?;
+    fn decode(key: &str, value: RecordValue) -> Option<Self> {
+        let (kind, name) = key.split_once('/')?;
+        let (at_us, member_id) = value.text.as_ref()?.split_once(' ')?;
         let revocation = Self::new(RevocationKind::parse(kind)?, name, at_us.parse().ok()?);
-        Some(Self { member_id: member_id.parse().ok()?, kept_key: row.hash, ..revocation })
+        Some(Self { member_id: member_id.parse().ok()?, kept_key: value.digest, ..revocation })
     }
 }
 
 impl ClusterMetadata {
     /// The revocation of this kind and name.
     pub fn revocation(&self, kind: RevocationKind, name: &str) -> Option<Revocation> {
-        let id = kind.row_id(name);
-        Revocation::from_row(&id, self.token(&id)?)
+        self.record_by_key(&kind.key(name))
     }
 
     /// All revocations, by kind and name, without those of members whose removal is not complete.
     pub fn revocations(&self) -> impl Iterator<Item = Revocation> + '_ {
-        let all = self.tokens().iter().filter_map(|(id, row)| Revocation::from_row(id, row));
-        all.filter(|revocation| self.has_taken_effect(revocation))
+        self.records().filter(|revocation| self.has_taken_effect(revocation))
     }
 
     /// False for a member that is still one: its revocation is stored before it is removed, and it drains meanwhile.
@@ -110,6 +101,7 @@ impl ClusterMetadata {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{ClusterMetadataChange, JoinToken};
 
     #[test]
     fn revocations_are_read_as_stored_and_tokens_are_none() {

@@ -1,9 +1,7 @@
 //! Cluster settings: numbers that the leader derives from the members' reports, and that must outlast a restart of all members.
-//!
-//! Like a [revocation](super::revocation), a setting is a row in the table of join tokens, which builds of every level replicate.
-//! Backups leave settings out.
 
-use crate::{ClusterMetadata, Command, JoinToken};
+use super::record::{MetadataRecord, RecordValue};
+use crate::{ClusterMetadata, Command};
 
 /// A replicated number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,24 +13,46 @@ pub enum ClusterSetting {
 }
 
 impl ClusterSetting {
-    /// The ids of tokens are hexadecimal, so no token has one of these.
-    fn row_id(self) -> &'static str {
+    fn name(self) -> &'static str {
         match self {
-            Self::FeatureLevel => "setting/feature-level",
-            Self::VoterMemory => "setting/voter-memory",
+            Self::FeatureLevel => "feature-level",
+            Self::VoterMemory => "voter-memory",
         }
     }
 
     /// The command that stores a value.
     pub fn command(self, value: u64) -> Command {
-        let row = JoinToken { hash: [0; 32], replica: false, name: Some(value.to_string()), expires_s: u64::MAX };
-        Command::JoinToken { id: self.row_id().to_owned(), token: Some(row) }
+        SettingRecord { setting: self, value }.command()
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct SettingRecord {
+    pub(super) setting: ClusterSetting,
+    pub(super) value: u64,
+}
+
+impl MetadataRecord for SettingRecord {
+    const PREFIX: &'static str = "setting/";
+
+    fn key(&self) -> String {
+        self.setting.name().to_owned()
+    }
+
+    fn encode(&self) -> RecordValue {
+        RecordValue::of_text(self.value.to_string())
+    }
+
+    fn decode(key: &str, value: RecordValue) -> Option<Self> {
+        let all = [ClusterSetting::FeatureLevel, ClusterSetting::VoterMemory];
+        let setting = all.into_iter().find(|setting| setting.name() == key)?;
+        Some(Self { setting, value: value.text?.parse().ok()? })
     }
 }
 
 impl ClusterMetadata {
     /// The value of a setting; `None` until a leader has stored one.
-    pub fn setting<T: std::str::FromStr>(&self, setting: ClusterSetting) -> Option<T> {
-        self.token(setting.row_id())?.name.as_ref()?.parse().ok()
+    pub fn setting<T: TryFrom<u64>>(&self, setting: ClusterSetting) -> Option<T> {
+        self.record_by_key::<SettingRecord>(setting.name())?.value.try_into().ok()
     }
 }

@@ -1,8 +1,7 @@
 //! Alarms and the quota.
 //!
 //! The store's own refusals (a full disk, the memory budget, diverged states) show as alarms that clear themselves. An alarm that a
-//! client or the quota raises stays until it is disarmed, and stops only writes of etcd's API. Like a cluster setting, it is a row
-//! in the table of join tokens, which takes no revision.
+//! client or the quota raises stays until it is disarmed, and stops only writes of etcd's API. It takes no revision.
 
 use std::time::{Duration, Instant};
 
@@ -10,13 +9,11 @@ use api_proto::etcd::etcdserverpb as pb;
 use pb::alarm_request::AlarmAction;
 use raft_state::store::memory_budget::MemoryUsage;
 use raft_state::store::{RefusalReason, StoreStatus, WriteRefusal};
-use raft_state::{Command, JoinToken, Snapshot};
+use raft_state::{EtcdAlarm, MetadataRecord, Snapshot};
 
 use crate::EtcdApi;
 use crate::status::Status;
 
-/// A row's id is this, the member's id, a slash and the alarm's name.
-const ROW_PREFIX: &str = "etcd-alarm/";
 /// The size of etcd's empty database. Tools divide by the size, so it is never 0.
 const EMPTY_BYTES: u64 = 20 << 10;
 /// How long a list of alarms waits for a quorum, before this member's own state answers: some round trips.
@@ -34,11 +31,10 @@ fn automatic_alarms(status: &StoreStatus, memory: Option<MemoryUsage>) -> Vec<pb
 }
 
 fn stored_alarms(state: &Snapshot) -> Vec<pb::AlarmMember> {
-    let parse = |id: &String| {
-        let (member, kind) = id.strip_prefix(ROW_PREFIX)?.split_once('/')?;
-        Some(pb::AlarmMember { member_id: member.parse().ok()?, alarm: pb::AlarmType::from_str_name(kind)?.into() })
+    let message = |alarm: EtcdAlarm| {
+        Some(pb::AlarmMember { member_id: alarm.member_id, alarm: pb::AlarmType::from_str_name(&alarm.name)?.into() })
     };
-    state.cluster_metadata().tokens().keys().filter_map(parse).collect()
+    state.cluster_metadata().records().filter_map(message).collect()
 }
 
 impl EtcdApi {
@@ -76,9 +72,9 @@ impl EtcdApi {
     }
 
     async fn store_alarm(&self, alarm: pb::AlarmMember, is_raised: bool, deadline: Instant) -> Result<(), Status> {
-        let id = format!("{ROW_PREFIX}{}/{}", alarm.member_id, alarm.alarm().as_str_name());
-        let token = is_raised.then_some(JoinToken { hash: [0; 32], replica: false, name: None, expires_s: u64::MAX });
-        self.propose(Command::JoinToken { id, token }, deadline).await?;
+        let record = EtcdAlarm { member_id: alarm.member_id, name: alarm.alarm().as_str_name().to_owned() };
+        let command = if is_raised { record.command() } else { record.delete_command() };
+        self.propose(command, deadline).await?;
         self.has_alarm.expire();
         Ok(())
     }

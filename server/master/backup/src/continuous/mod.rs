@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use futures::{StreamExt, TryStreamExt, stream};
 use raft_state::store::{ReadLevel, Store};
-use raft_state::{Command, JoinToken, Revision};
+use raft_state::{BackupTimeline, MetadataRecord, Revision};
 use tokio::sync::{mpsc, watch};
 use trireme_process::clock::now_us;
 
@@ -29,9 +29,6 @@ use crate::status::BackupStatus;
 use crate::target::BackupTarget;
 use crate::transfer::PARALLEL_REQUESTS;
 
-/// The random part of the timeline is kept like a `ClusterSetting`: in a row of the join tokens, which every release replicates
-/// and no backup contains.
-const TIMELINE_ROW: &str = "setting/backup-timeline";
 /// How long the store may take for a read or a write, through an election on slow links.
 const STORE_LIMIT: Duration = Duration::from_secs(30);
 /// The pause after a failure. It doubles, so that a full disk is not filled again every second.
@@ -118,12 +115,10 @@ impl ContinuousBackup<'_> {
 
     async fn timeline(&self) -> Result<String> {
         let deadline = Instant::now() + STORE_LIMIT;
-        let stored = || self.store.snapshot().cluster_metadata().token(TIMELINE_ROW)?.name.clone();
+        let stored = || self.store.snapshot().cluster_metadata().record::<BackupTimeline>();
         self.store.read(ReadLevel::Linearizable, deadline).await?;
         if stored().is_none() {
-            let name = Some(format!("{:08x}", rand::random::<u32>()));
-            let token = Some(JoinToken { hash: [0; 32], replica: false, name, expires_s: u64::MAX });
-            self.store.propose(vec![Command::JoinToken { id: TIMELINE_ROW.to_owned(), token }], deadline).await?;
+            self.store.propose(vec![BackupTimeline(rand::random()).command()], deadline).await?;
         }
         Ok(format!("{}.{}", name::plain(&self.source.cluster), stored().context("the timeline was not stored")?))
     }

@@ -118,7 +118,7 @@ impl v1::cluster_server::Cluster for Service {
         let known = JoinToken { hash: token.hash(), replica: wish.replica, name, expires_s };
         // Expired tokens are removed with the same entry.
         let snapshot = self.node.snapshot();
-        let ended = snapshot.cluster_metadata().tokens().iter().filter(|(_, token)| token.expires_s <= now_s());
+        let ended = snapshot.cluster_metadata().tokens().filter(|(_, token)| token.expires_s <= now_s());
         let mut commands: Vec<Command> =
             ended.map(|(id, _)| Command::JoinToken { id: id.clone(), token: None }).collect();
         commands.push(Command::JoinToken { id: token.id.clone(), token: Some(known) });

@@ -9,7 +9,7 @@ use std::time::Instant;
 use api_proto::v1;
 use raft_node::{Certificate, Feature, Node, RejoinRefusal};
 use raft_state::store::{Member, MemberKind, ReadLevel, Store};
-use raft_state::{ClusterMetadata, Command, JoinToken, Outcome, Revocation, RevocationKind};
+use raft_state::{ClusterMetadata, Command, JoinToken, MetadataRecord, Outcome, Revocation, RevocationKind};
 use tonic::{Request, Status};
 use trireme_https::connection_identity::ClusterCertificate;
 use trireme_join::Token;

@@ -5,7 +5,7 @@ use std::time::Instant;
 use api_proto::v1;
 use raft_node::{Certificate, Feature, Node};
 use raft_state::store::{ReadLevel, Store};
-use raft_state::{Revocation, RevocationKind};
+use raft_state::{MetadataRecord, Revocation, RevocationKind};
 use tonic::Status;
 use trireme_process::clock::now_us;
 
