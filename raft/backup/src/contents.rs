@@ -1,7 +1,7 @@
 //! The contents of a backup in any format, and raising their revisions for a restore.
 
 use raft_state::object_history::HistoryDelta;
-use raft_state::{Lease, Revision, RevisionKey, Revocation, Scalars, VersionRecord};
+use raft_state::{Lease, Lineage, Revision, RevisionKey, Revocation, Scalars, VersionRecord};
 
 use crate::{Error, history};
 
@@ -22,6 +22,8 @@ pub struct Contents {
     pub leases: Vec<(i64, Lease)>,
     /// Revoked certificates.
     pub revocations: Vec<Revocation>,
+    /// The lineage of the cluster that it was taken from, if that had one.
+    pub lineage: Option<Lineage>,
     /// The history of objects, when the backup has it.
     pub history: HistoryDelta,
 }

@@ -1,7 +1,7 @@
 //! Stored versions as the messages of a backup, and back.
 
 use api_proto::backup as pb;
-use raft_state::{Payload, RevisionKey, VersionRecord};
+use raft_state::{LineageRecord, Payload, RevisionKey, Snapshot, VersionRecord};
 
 use crate::{Error, Version};
 
@@ -11,6 +11,14 @@ pub(crate) struct HeaderExtension {
     /// The master's keys and settings, encrypted.
     #[prost(bytes = "bytes", tag = "100")]
     pub(crate) files: bytes::Bytes,
+    /// The ids of the cluster's lineage, its own first.
+    #[prost(fixed64, repeated, tag = "101")]
+    pub(crate) lineage: Vec<u64>,
+}
+
+pub(crate) fn lineage_ids(snapshot: &Snapshot) -> Vec<u64> {
+    let record = snapshot.cluster_metadata().record::<LineageRecord>();
+    record.iter().flat_map(|record| record.lineage.ids()).map(|id| id.0).collect()
 }
 
 /// The message of a version as it is stored.

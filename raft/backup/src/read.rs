@@ -5,7 +5,7 @@ use std::io::Read;
 use api_proto::backup as pb;
 use bytes::Bytes;
 use raft_state::object_history::{Change, Replaced};
-use raft_state::{Lease, Revocation, RevocationKind, Scalars, VersionRecord};
+use raft_state::{Lease, Lineage, Revocation, RevocationKind, Scalars, VersionRecord};
 use ring::digest::{self, SHA256};
 
 use crate::frame::{self, FrameKind, MAGIC};
@@ -42,7 +42,7 @@ pub struct Reader<R> {
     offset: u64,
     digest: digest::Context,
     header: pb::Header,
-    files: Bytes,
+    extension: HeaderExtension,
 }
 
 impl<R: Read> Reader<R> {
@@ -61,15 +61,20 @@ impl<R: Read> Reader<R> {
         }
         let mut digest = digest::Context::new(&SHA256);
         digest.update(&magic);
-        let mut reader =
-            Self { file, offset: magic.len() as u64, digest, header: pb::Header::default(), files: Bytes::new() };
+        let mut reader = Self {
+            file,
+            offset: magic.len() as u64,
+            digest,
+            header: pb::Header::default(),
+            extension: HeaderExtension::default(),
+        };
         let (at, kind, body) = reader.frame()?;
         if kind != FrameKind::Header {
             return Err(Error::damaged(at, "it does not begin with a header"));
         }
         reader.digest.update(&body);
         reader.header = frame::message(at, &body)?;
-        reader.files = frame::message::<HeaderExtension>(at, &body)?.files;
+        reader.extension = frame::message(at, &body)?;
         Ok(reader)
     }
 
@@ -80,7 +85,12 @@ impl<R: Read> Reader<R> {
 
     /// The master's encrypted files; empty when the backup has none.
     pub fn files(&self) -> &Bytes {
-        &self.files
+        &self.extension.files
+    }
+
+    /// The lineage of the cluster that the backup was taken from, if that had one.
+    pub fn lineage(&self) -> Option<Lineage> {
+        Lineage::from_ids(&self.extension.lineage)
     }
 
     /// Reads the contents into memory, and verifies them.
@@ -100,7 +110,12 @@ impl<R: Read> Reader<R> {
         let scalars = Scalars { revision, epoch, compacted, hash: 0, grants, lease_epoch: lease_office };
         let revocations = self.header.revocations.iter().map(revocation).collect::<Option<_>>();
         let unknown = || Error::damaged(MAGIC.len() as u64, "a revocation in its header cannot be read");
-        let mut contents = Contents { scalars, revocations: revocations.ok_or_else(unknown)?, ..Contents::default() };
+        let mut contents = Contents {
+            scalars,
+            revocations: revocations.ok_or_else(unknown)?,
+            lineage: self.lineage(),
+            ..Contents::default()
+        };
         let mut changes = Vec::new();
         self.walk(|part| match part {
             BackupItem::Lease(id, lease) => contents.leases.push((id, lease)),

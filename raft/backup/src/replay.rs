@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use raft_state::object_history::HistoryDelta;
-use raft_state::{Lease, Revision};
+use raft_state::{Lease, Lineage, Revision};
 
 use crate::messages::version;
 use crate::read::revocation;
@@ -118,6 +118,10 @@ impl Replay {
         scalars.lease_epoch = scalars.lease_epoch.max(header.lease_office);
         // A deposed leader may know fewer of them.
         self.contents.add_revocations(revocations);
+        // The base backup may be from before the lineage was drawn.
+        if let Some(lineage) = Lineage::from_ids(&trailer.lineage) {
+            self.contents.lineage = Some(lineage);
+        }
         if !trailer.files.is_empty() {
             self.files = trailer.files;
         }

@@ -10,6 +10,7 @@ use prost::Message;
 use raft_state::{Event, Keyring, Revision, Snapshot};
 
 use crate::frame::{self, BODY_BYTES_MAX, FrameKind};
+use crate::messages::lineage_ids;
 use crate::write::{FRAME_BYTES, entry_message, header};
 use crate::{Error, Origin};
 
@@ -48,6 +49,9 @@ pub(crate) struct Trailer {
     pub(crate) files: Bytes,
     #[prost(string, tag = "6")]
     pub(crate) previous: String,
+    /// The ids of the cluster's lineage, its own first.
+    #[prost(fixed64, repeated, tag = "7")]
+    pub(crate) lineage: Vec<u64>,
 }
 
 /// What a segment holds besides changes of keys.
@@ -121,7 +125,8 @@ impl SegmentWriter {
         let leases = snapshot.leases().iter().map(|(id, it)| pb::Lease { id: *id, ttl_s: it.ttl_s, grant: it.grant });
         let leases = has_leases.then(|| pb::Leases { leases: leases.collect() });
         let header = pb::Header { revision, ..header(&snapshot, Origin::default()) };
-        let trailer = Trailer { after: self.after, header, time_us, leases, files, previous };
+        let lineage = lineage_ids(&snapshot);
+        let trailer = Trailer { after: self.after, header, time_us, leases, files, previous, lineage };
         self.file.extend(frame::write(self.file.len() as u64, FrameKind::End, &trailer));
         self.file.into()
     }

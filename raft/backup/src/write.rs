@@ -11,7 +11,7 @@ use ring::digest::{self, SHA256};
 
 use crate::frame::{self, FrameKind, MAGIC};
 use crate::history::{self, HistoryFrame};
-use crate::messages::{HeaderExtension, payload_message};
+use crate::messages::{HeaderExtension, lineage_ids, payload_message};
 
 /// Approximate size of a frame of entries: large enough to make its header negligible. One entry may be larger.
 pub(crate) const FRAME_BYTES: usize = 256 << 10;
@@ -183,7 +183,8 @@ impl Iterator for Backup {
             Stage::Header(origin) => {
                 self.stage = Stage::Leases(i64::MIN);
                 let mut body = header(&self.snapshot, origin).encode_to_vec();
-                body.extend(HeaderExtension { files: self.files.clone() }.encode_to_vec());
+                let lineage = lineage_ids(&self.snapshot);
+                body.extend(HeaderExtension { files: self.files.clone(), lineage }.encode_to_vec());
                 [&MAGIC[..], &frame::write_body(MAGIC.len() as u64, FrameKind::Header, &body)].concat()
             }
             Stage::Leases(above) => match self.some_leases(above) {

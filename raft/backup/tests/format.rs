@@ -11,7 +11,10 @@ use raft_backup::{
 };
 use raft_state::store::Store;
 use raft_state::txn::{Op, Put};
-use raft_state::{Action, Command, Expect, Keyring, ObjectCommand, Payload, Snapshot, State, Txn};
+use raft_state::{
+    Action, Command, Expect, Keyring, Lineage, LineageRecord, MetadataRecord, ObjectCommand, Payload, Snapshot, State,
+    Txn,
+};
 use tests_solo::{Solo, TestKeyring};
 
 const SECRET: &str = "correct-horse-battery-staple";
@@ -240,4 +243,16 @@ async fn a_recorded_segment_replays_and_any_damage_is_refused() {
         altered[at] ^= 1;
         assert!(Segment::read(&mut &altered[..]).is_err() && Segment::read(&mut &recorded[..at]).is_err(), "byte {at}");
     }
+}
+
+#[tokio::test]
+async fn backups_and_segments_carry_the_lineage() {
+    let (store, states) = changed().await;
+    let lineage = Lineage::from_ids(&[3, 2, 1]).unwrap();
+    let record = LineageRecord { lineage: lineage.clone(), drawn_by: Some("c".to_owned()) };
+    store.propose(vec![record.command()], Instant::now()).await.unwrap();
+    assert_eq!(read(&file(&states[0])).unwrap().lineage, None);
+    assert_eq!(read(&file(&store.snapshot())).unwrap().lineage.as_ref(), Some(&lineage));
+    let segments = [segment(&*store, &states[0], &store.snapshot()).await];
+    assert_eq!(replay(&states[0], &segments, RestorePoint::Latest).unwrap().lineage, Some(lineage));
 }

@@ -5,6 +5,7 @@
 
 pub mod backup_timeline;
 pub mod etcd_alarm;
+pub mod lineage;
 pub mod record;
 pub mod request_table;
 pub mod revocation;

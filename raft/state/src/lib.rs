@@ -40,6 +40,7 @@ pub use apply::{ApplyResult, State};
 pub use charge::Charge;
 pub use cluster_metadata::backup_timeline::BackupTimeline;
 pub use cluster_metadata::etcd_alarm::EtcdAlarm;
+pub use cluster_metadata::lineage::{Lineage, LineageId, LineageRecord};
 pub use cluster_metadata::record::MetadataRecord;
 pub use cluster_metadata::request_table::RequestRecord;
 pub use cluster_metadata::revocation::{Revocation, RevocationKind};

@@ -9,8 +9,8 @@ use raft_log::{Identity, StateStore};
 use raft_state::object_history::HistoryDelta;
 use raft_state::store::Member;
 use raft_state::{
-    ClusterMetadataChange, Keyring, Lease, MetadataRecord, RevisionKey, Revocation, Scalars, State, StateDelta,
-    VersionRecord,
+    ClusterMetadataChange, Keyring, Lease, Lineage, LineageRecord, MetadataRecord, RevisionKey, Revocation, Scalars,
+    State, StateDelta, VersionRecord,
 };
 
 use crate::state::applied::encode_applied;
@@ -30,6 +30,8 @@ pub struct RestoredState {
     pub leases: Vec<(i64, Lease)>,
     /// Revoked certificates.
     pub revocations: Vec<Revocation>,
+    /// The lineage of the cluster that the state is from.
+    pub parent: Option<Lineage>,
     /// The history of objects, with every replaced version; empty for a cluster that begins its own.
     pub history: HistoryDelta,
 }
@@ -139,7 +141,9 @@ fn write(
     let (coverage, progress) = (restored.history.coverage.clone(), restored.history.progress);
     let history = HistoryDelta { coverage, progress, ..HistoryDelta::default() };
     let leases = restored.leases.iter().map(|(id, lease)| (*id, Some(*lease))).collect();
-    let cluster_metadata = last_id.into_iter().chain(restored.revocations.iter().map(Revocation::change)).collect();
+    let parent = restored.parent.clone().map(|lineage| LineageRecord { lineage, drawn_by: None }.change());
+    let revocations = restored.revocations.iter().map(Revocation::change);
+    let cluster_metadata = last_id.into_iter().chain(parent).chain(revocations).collect();
     storage
         .write(&StateDelta { leases, cluster_metadata, history, scalars, ..StateDelta::default() }, &applied)
         .map_err(disk)?;

@@ -16,6 +16,7 @@ use crate::state::pending_proposals::PendingProposals;
 
 pub(crate) mod batch;
 pub(crate) mod forwarder;
+mod lineage;
 pub(crate) mod manager_window;
 pub(crate) mod pacing;
 pub(crate) mod router;
@@ -42,4 +43,5 @@ pub(crate) fn start(
 ) {
     tokio::spawn(batch::run(context.clone(), queued, levels, manager));
     tokio::spawn(router.run());
+    tokio::spawn(lineage::draw(context.clone()));
 }

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use raft_log::Identity;
 use raft_node::{RestoreError, RestoredState, restore};
 use raft_state::store::{ReadError, ReadLevel, Store, WatchError};
-use raft_state::{Lease, Payload, RevisionKey, Scalars, VersionRecord};
+use raft_state::{Lease, Lineage, LineageId, Payload, RevisionKey, Scalars, VersionRecord};
 
-use crate::cluster::{Cluster, TIMEOUT, key, keyring, sees};
+use crate::cluster::{Cluster, TIMEOUT, key, keyring, sees, wait_for};
 
 const REVISION: u64 = 1_000_000_500;
 
@@ -132,4 +132,45 @@ fn a_restore_overwrites_nothing_and_leaves_no_partial_folder() {
     assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 0);
     restore(&target, members, keyring(), &restored_state()).expect("a folder");
     assert!(matches!(restore(&target, members, keyring(), &restored_state()), Err(RestoreError::Exists(_))));
+}
+
+/// Waits until all running members have a lineage, which must be the same.
+async fn lineage(cluster: &Cluster) -> Lineage {
+    let of_all =
+        || cluster.running().map(|node| node.snapshot().cluster_metadata().lineage(node.cluster_id())).collect();
+    let mut all: Vec<Lineage> = wait_for("the lineage", of_all).await;
+    all.dedup();
+    assert_eq!(all.len(), 1, "{all:?}");
+    all.remove(0)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn founding_restore_and_recovery_each_draw_a_lineage() {
+    let founded = lineage(&Cluster::start(1).await).await;
+    assert_eq!(founded.ancestors, []);
+
+    // Under the same cluster id.
+    let mut cluster = Cluster::new(3);
+    let state = RestoredState { parent: Some(founded.clone()), ..restored_state() };
+    for config in (1..=3).map(|id| cluster.config(id)) {
+        restore(&config.data_dir, &config.initial_members, config.keyring, &state).expect("a directory");
+    }
+    cluster.start_all().await;
+    let restored = lineage(&cluster).await;
+    assert_eq!(restored.ancestors, [founded.id]);
+
+    let leader = cluster.leader().await;
+    cluster.kill(leader).await;
+    cluster.create_one(cluster.leader_other_than(leader).await).await;
+    assert_eq!(lineage(&cluster).await, restored, "another leader keeps it");
+
+    for other in (1..=3).filter(|id| *id != leader) {
+        cluster.kill(other).await;
+    }
+    let config = cluster.config(leader);
+    raft_node::recover(&config.data_dir, config.keyring, "another").await.expect("a recovery");
+    cluster.start_one(leader).await;
+    let recovered = lineage(&cluster).await;
+    assert_eq!(recovered.ancestors, [restored.id, founded.id]);
+    assert_eq!(recovered.ids().collect::<std::collections::BTreeSet<LineageId>>().len(), 3);
 }

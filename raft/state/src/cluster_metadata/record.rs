@@ -118,7 +118,7 @@ fn is_record(id: &str) -> bool {
 mod tests {
     use super::*;
     use crate::cluster_metadata::setting::SettingRecord;
-    use crate::{BackupTimeline, ClusterSetting, EtcdAlarm, Revocation, RevocationKind};
+    use crate::{BackupTimeline, ClusterSetting, EtcdAlarm, Lineage, LineageRecord, Revocation, RevocationKind};
 
     #[track_caller]
     fn check<R: MetadataRecord + PartialEq + std::fmt::Debug>(record: R, id: &str, name: Option<&str>) {
@@ -138,5 +138,10 @@ mod tests {
         check(SettingRecord { setting: ClusterSetting::VoterMemory, value: 80 }, "setting/voter-memory", Some("80"));
         check(BackupTimeline(0xabc), "setting/backup-timeline", Some("00000abc"));
         check(EtcdAlarm { member_id: 12, name: "NOSPACE".to_owned() }, "etcd-alarm/12/NOSPACE", None);
+
+        let restored = LineageRecord { lineage: Lineage::from_ids(&[11, 10]).unwrap(), drawn_by: None };
+        let drawn = LineageRecord { drawn_by: Some("c 1".to_owned()), ..restored.clone() };
+        check(restored, "cluster/lineage", Some("000000000000000b,000000000000000a"));
+        check(drawn, "cluster/lineage", Some("000000000000000b,000000000000000a c 1"));
     }
 }

@@ -83,8 +83,8 @@ fn restore(args: &Args, target: &Path, keys: Keys, state: RecoveredState, output
     };
     let undone = highest_revision.saturating_sub(from_revision);
     contents.bump_revisions(RevisionBump(args.raise_revisions_by.saturating_add(undone)))?;
-    let Contents { scalars, versions, leases, revocations, history } = contents;
-    let seed = RestoredState { scalars, versions, leases, revocations, history };
+    let Contents { scalars, versions, leases, revocations, lineage, history } = contents;
+    let seed = RestoredState { scalars, versions, leases, revocations, parent: lineage, history };
     match &args.dir {
         Some(dir) => restore_local(args, dir, keys.keyring, &seed)?,
         None => restore_masters(args, keys, &seed)?,
