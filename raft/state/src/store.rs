@@ -77,12 +77,16 @@ pub trait Store: Send + Sync + 'static {
     fn expire_history(&self, _through: Revision, _time_ms: i64) {}
 }
 
+/// A lease outlasts its TTL by at least this, so that the TTL still holds when the answer to a grant or a renewal is sent. It covers
+/// a commit within one region. etcd looks for expired leases every 500 ms, which adds about as much on average.
+pub const LEASE_MARGIN: Duration = Duration::from_millis(200);
+
 /// The time of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseTime {
     /// Time to live as granted, seconds.
     pub granted_s: i64,
-    /// Time left, by the leader's clock.
+    /// Time left, by the leader's clock. After a renewal it counts from the return of the call, and is at least a second.
     pub left: Duration,
 }
 

@@ -8,7 +8,7 @@ use raft_state::Lease;
 use tokio::time::Instant;
 
 /// Time for the holder of a lease to reach a new leader.
-const GRACE: Duration = Duration::from_secs(2);
+pub(super) const GRACE: Duration = Duration::from_secs(2);
 
 /// The deadlines of all leases during one lease epoch.
 ///
@@ -85,7 +85,7 @@ impl Deadlines {
             && !timed.is_expiring
             && !planted!(RenewalForgotten)
         {
-            timed.deadline = now + ttl(timed.lease);
+            timed.deadline = timed.deadline.max(now + ttl(timed.lease));
         }
         self.state(id, now)
     }

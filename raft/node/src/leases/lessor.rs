@@ -1,22 +1,22 @@
 //! The lessor: keeps the time of leases while this member leads, and asks the leader while it does not.
 
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 
 use api_proto::peer as pb;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use openraft::async_runtime::watch::WatchReceiver;
-use parking_lot::Mutex;
 use planted_bugs::planted;
-use raft_state::store::{LeaseTime, Store};
+use raft_state::store::{LEASE_MARGIN, LeaseTime, Store};
 use raft_state::{Command, Lease, Outcome};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::context::Context;
-use crate::leases::deadlines::{Deadlines, LeaseState};
-use crate::leases::replication::{self, DeadlineTable, Replicator};
+use crate::leases::bulk;
+use crate::leases::deadlines::{Deadlines, GRACE, LeaseState};
+use crate::leases::replication::{self, DeadlineCopy, DeadlineTable, Replicator};
 use crate::leases::request::LeaseRequest;
 use crate::peer::connections::Lane;
 use crate::peer::convert;
@@ -30,6 +30,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(10);
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the voters learn the leader's clock. A change of leader adds up to this much to a lease.
 const PUBLISH_EVERY: Duration = Duration::from_millis(250);
+/// A renewal through a follower is charged up to four round trips: its own, its confirmation twice, and that of the batch before it.
+const MARGIN_ROUND_TRIPS: u32 = 5;
 /// How many expiries share a proposal.
 const EXPIRIES_MAX: usize = 1000;
 /// How many ids share a message to the leader.
@@ -42,7 +44,7 @@ pub(crate) struct Lessor {
     /// This member itself.
     pub(crate) store: Weak<dyn Store>,
     pub(crate) context: Context,
-    pub(crate) copy: Arc<Mutex<DeadlineTable>>,
+    pub(crate) copy: DeadlineCopy,
     pub(crate) read_index: ReadIndexQueue,
     pub(crate) requests: mpsc::UnboundedReceiver<LeaseRequest>,
 }
@@ -90,7 +92,7 @@ impl Lessor {
             // Tried again while this member leads, but not at once, for it may just be losing leadership.
             return !matches!(tokio::time::timeout(RETRY_AFTER, self.context.status.changed()).await, Ok(Err(_)));
         };
-        let own = self.copy.lock().clone();
+        let own = self.copy.get();
         let inherited = if self.context.reader.snapshot().leases().is_empty() {
             None
         } else {
@@ -112,20 +114,32 @@ impl Lessor {
             let earlier = Instant::now().checked_sub(Duration::from_secs(3)).unwrap_or_else(Instant::now);
             epoch.update(self.context.reader.snapshot().leases(), earlier);
         }
-        epoch.update(self.context.reader.snapshot().leases(), Instant::now());
-        epoch.inherit(&inherited.unwrap_or_default());
+        let leases = self.context.reader.snapshot().leases().clone();
+        let counted_from = Instant::now() + self.margin().saturating_sub(LEASE_MARGIN);
+        let mut epoch = bulk::run(leases.len(), move || {
+            epoch.update(&leases, counted_from);
+            epoch.inherit(&inherited.unwrap_or_default());
+            epoch
+        })
+        .await;
+        // No holder could renew while the deadlines were rebuilt.
+        let first_expiry = if epoch.begun.elapsed() > LEASE_MARGIN { Instant::now() + GRACE } else { epoch.begun };
+
         loop {
             if self.is_over(&epoch) {
                 return true;
             }
             epoch.update(self.context.reader.snapshot().leases(), Instant::now());
-            self.propose_expiries(&mut epoch);
+            if first_expiry <= Instant::now() {
+                self.propose_expiries(&mut epoch);
+            }
             if epoch.publish_at().is_some_and(|at| at <= Instant::now()) {
                 self.publish(&mut epoch);
             }
             self.answer(&mut epoch, waiting).await;
             let retry = (!waiting.is_empty()).then(|| Instant::now() + RETRY_AFTER);
-            let next = epoch.deadlines.next().into_iter().chain(retry).chain(epoch.publish_at()).min();
+            let expiry = epoch.deadlines.next().map(|at| at.max(first_expiry));
+            let next = expiry.into_iter().chain(retry).chain(epoch.publish_at()).min();
             tokio::select! {
                 // In this order, so that requests, of which there may always be some, do not delay the rest.
                 biased;
@@ -146,6 +160,11 @@ impl Lessor {
         }
     }
 
+    /// The time that a renewal adds to the TTL, for its confirmation and the way to the member that answers the client.
+    fn margin(&self) -> Duration {
+        (self.context.peers.timeouts.round_trip() * MARGIN_ROUND_TRIPS).clamp(LEASE_MARGIN, GRACE)
+    }
+
     /// Whether another lease epoch was opened since: by a member that led for a moment, while this one did not notice
     /// that it had lost leadership. The state refuses expiries of this epoch, and they would be proposed for ever.
     fn is_over(&self, epoch: &LeaseEpoch) -> bool {
@@ -157,7 +176,7 @@ impl Lessor {
         epoch.table.version.epoch = epoch.number;
         epoch.table.version.clock_ms = epoch.clock_ms(Instant::now());
         epoch.replicator.publish(&self.context, epoch.vote, &mut epoch.table);
-        self.copy.lock().clone_from(&epoch.table);
+        self.copy.set(epoch.table.clone());
     }
 
     async fn open_epoch(&self) -> Option<u64> {
@@ -196,9 +215,10 @@ impl Lessor {
             return;
         }
         // Renewed before leadership is confirmed: a later leader then begins to count after the renewal.
+        let counted_from = Instant::now() + self.margin();
         for request in waiting.iter().filter(|request| request.renew) {
             for id in &request.ids {
-                epoch.deadlines.renew(*id, Instant::now());
+                epoch.deadlines.renew(*id, counted_from);
                 epoch.record(*id);
             }
         }
@@ -215,7 +235,9 @@ impl Lessor {
         let now = Instant::now();
         epoch.update(self.context.reader.snapshot().leases(), now);
         for request in std::mem::take(waiting) {
-            match epoch.times(&request.ids, now) {
+            // A question is told the time without the margin, as etcd counts it.
+            let as_of = if request.renew { now } else { now + LEASE_MARGIN };
+            match epoch.times(&request.ids, as_of) {
                 // An error: the caller has given up.
                 Some(times) => drop(request.reply.send(times)),
                 None => waiting.push(request),
@@ -272,6 +294,7 @@ impl Lessor {
             renew: ids(true),
             ask: ids(false),
         };
+        let sent = Instant::now();
         let answered = tokio::select! {
             biased;
             answered = tokio::time::timeout(CALL_TIMEOUT, client.leases(request)) => answered.ok(),
@@ -286,7 +309,13 @@ impl Lessor {
         let (mut renewed, mut asked) = (response.renewed.iter(), response.asked.iter());
         for request in batch {
             let times = if request.renew { &mut renewed } else { &mut asked };
-            let times: Vec<_> = times.take(request.ids.len()).map(convert::lease_time_from_pb).collect();
+            let mut times: Vec<_> = times.take(request.ids.len()).map(convert::lease_time_from_pb).collect();
+            if request.renew {
+                // The leader has read its clock at some moment of the call.
+                for time in times.iter_mut().flatten() {
+                    time.left = time.left.saturating_sub(sent.elapsed());
+                }
+            }
             if times.len() == request.ids.len() {
                 // An error: the caller has given up.
                 let _ = request.reply.send(times);
@@ -304,6 +333,12 @@ async fn until(time: Option<Instant>) {
     }
 }
 
+impl Drop for LeaseEpoch {
+    fn drop(&mut self) {
+        bulk::free(self.known.len(), std::mem::take(&mut self.deadlines));
+    }
+}
+
 impl LeaseEpoch {
     /// Takes in the leases that were granted or are gone since the last call, in time proportional to their number.
     fn update(&mut self, leases: &OrdMap<i64, Lease>, now: Instant) {
@@ -317,7 +352,7 @@ impl LeaseEpoch {
             .collect();
         for (id, lease) in changes {
             match lease {
-                Some(lease) => self.deadlines.insert(id, lease, now),
+                Some(lease) => self.deadlines.insert(id, lease, now + LEASE_MARGIN),
                 None => self.deadlines.remove(id),
             }
             self.record(id);

@@ -15,6 +15,7 @@ use crate::leases::lessor::Lessor;
 use crate::leases::request::{LeaseQueue, LeaseRequest};
 use crate::read::read_index::ReadIndexQueue;
 
+mod bulk;
 pub(crate) mod deadlines;
 pub(crate) mod lessor;
 pub(crate) mod replication;

@@ -14,12 +14,14 @@ use futures::stream::FuturesUnordered;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 use crate::context::Context;
+use crate::leases::bulk;
 use crate::peer::connections::Lane;
 use crate::peer::convert;
 use crate::timeouts::CALL_TIMEOUT;
@@ -37,7 +39,7 @@ pub(crate) struct DeadlineTable {
 
 impl DeadlineTable {
     /// What the holder of `base` needs to get this version.
-    pub(crate) fn since(&self, base: &Self) -> pb::LeaseDeadlines {
+    fn since(&self, base: &Self) -> pb::LeaseDeadlines {
         let mut update =
             pb::LeaseDeadlines { version: Some(self.version), base: base.version.number, ..Default::default() };
         for change in base.leases.diff(&self.leases) {
@@ -49,8 +51,13 @@ impl DeadlineTable {
         update
     }
 
+    /// The whole table as an update.
+    async fn whole(self) -> pb::LeaseDeadlines {
+        bulk::run(self.leases.len(), move || self.since(&Self::default())).await
+    }
+
     /// Applies an update. Returns false when it is older than this copy, or builds on another version.
-    pub(crate) fn apply(&mut self, update: pb::LeaseDeadlines) -> bool {
+    fn apply(&mut self, update: pb::LeaseDeadlines) -> bool {
         let version = update.version.unwrap_or_default();
         let own = (self.version.epoch, self.version.number);
         if update.base == 0 && (version.epoch, version.number) >= own {
@@ -70,6 +77,47 @@ impl DeadlineTable {
     pub(super) fn left(&self, id: i64, grant: u64) -> Option<Duration> {
         let lease = self.leases.get(&id).filter(|lease| lease.grant == grant)?;
         Some(Duration::from_millis(lease.deadline_ms.saturating_sub(self.version.clock_ms)))
+    }
+}
+
+/// A member's copy of a leader's deadlines. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct DeadlineCopy(Arc<Mutex<DeadlineTable>>);
+
+impl DeadlineCopy {
+    pub(super) fn get(&self) -> DeadlineTable {
+        self.0.lock().clone()
+    }
+
+    pub(super) fn set(&self, table: DeadlineTable) {
+        let epoch = table.version.epoch;
+        let replaced = std::mem::replace(&mut *self.0.lock(), table);
+        // Versions of one epoch share most of their memory.
+        if replaced.version.epoch != epoch {
+            bulk::free(replaced.leases.len(), replaced);
+        }
+    }
+
+    /// The whole copy as an update.
+    pub(crate) async fn whole(&self) -> pb::LeaseDeadlines {
+        self.get().whole().await
+    }
+
+    /// Applies an update. Returns false when it does not fit this copy, or another update has overtaken it.
+    pub(crate) async fn apply(&self, update: pb::LeaseDeadlines) -> bool {
+        if update.base != 0 {
+            return self.0.lock().apply(update);
+        }
+        let mut table = self.get();
+        let before = table.version;
+        let built = bulk::run(update.changed.len(), move || table.apply(update).then_some(table)).await;
+        match built {
+            Some(table) if self.get().version == before => {
+                self.set(table);
+                true
+            }
+            _ => false,
+        }
     }
 }
 
@@ -117,7 +165,8 @@ async fn replicate(
     let mut base = DeadlineTable::default();
     loop {
         let table = tables.borrow_and_update().clone();
-        let answer = call(&context, vote, peer, Some(table.since(&base))).await;
+        let update = if base.version.number == 0 { table.clone().whole().await } else { table.since(&base) };
+        let answer = call(&context, vote, peer, Some(update)).await;
         // An older release keeps no copy, so no later leader relies on it.
         if answer.map_or_else(|status| status.code() == Code::Unimplemented, |answer| answer.accepted) {
             acked.send_modify(|acked| _ = acked.insert(peer, table.version.number));
@@ -141,12 +190,12 @@ pub(super) async fn recover(context: &Context, vote: Vote, epoch: u64, own: Dead
     let own = &own;
     let fetch = |id| async move {
         if id == context.id() {
-            return Some((id, own.since(&DeadlineTable::default())));
+            return Some((id, own.clone().whole().await));
         }
         Some((id, call(context, vote, id, None).await.ok()?.copy?))
     };
     let mut copies: FuturesUnordered<_> = membership.voter_ids().map(fetch).collect();
-    let mut newest = DeadlineTable::default();
+    let newest = DeadlineCopy::default();
     let mut holders = BTreeSet::new();
     while !is_quorum(&membership, |id| holders.contains(id)) {
         // Renewals wait meanwhile, and the last leader may never answer.
@@ -154,9 +203,10 @@ pub(super) async fn recover(context: &Context, vote: Vote, epoch: u64, own: Dead
             && copy.version.is_some_and(|version| version.epoch == epoch)
         {
             holders.insert(id);
-            newest.apply(copy);
+            newest.apply(copy).await;
         }
     }
+    let newest = newest.get();
     // Quorums of different memberships need not overlap.
     (newest.version.membership == membership.log_id().as_ref().map(convert::log_id_to_pb)).then_some(newest)
 }

@@ -146,3 +146,40 @@ async fn leases_keep_their_remaining_time_across_leaders() {
         cluster.start_one(leader).await.status().wait_for(|status| status.ready).await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stalled_renewal_counts_from_its_answer() {
+    const STALL: Duration = Duration::from_millis(700);
+    let cluster = Cluster::start(3).await;
+    run(cluster.node(1), Command::LeaseGrant { id: 1, ttl_s: 600 }).await;
+    for member in [cluster.leader().await, cluster.follower().await] {
+        let node = cluster.node(member);
+        assert!(renew(node, 1).await);
+        (1..=3).for_each(|id| cluster.faults.cut(id, id % 3 + 1));
+        let heal = async {
+            tokio::time::sleep(STALL).await;
+            let healed = Instant::now();
+            cluster.faults.heal();
+            healed
+        };
+        let (_, healed) = tokio::join!(renew(node, 1), heal);
+        let left = node.lease_times(vec![1], Instant::now() + TIMEOUT).await.unwrap()[0].unwrap().left;
+        // Followers get whole milliseconds.
+        assert!(left + healed.elapsed() >= Duration::from_millis(599_999), "{left:?} at member {member}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_rebuilds_the_deadlines_of_many_leases() {
+    let mut cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    let follower = cluster.node(cluster.follower().await).clone();
+    let grants = (2..=3000).map(|id| Command::LeaseGrant { id, ttl_s: 600 }).collect();
+    follower.propose(grants, Instant::now() + TIMEOUT).await.expect("outcomes");
+    grant(&follower, 1).await;
+    assert!(renew(&follower, 3000).await);
+    cluster.kill(leader).await;
+    assert!(renew(&follower, 3000).await);
+    wait_expired(&follower, 1).await;
+    assert_eq!(follower.snapshot().leases().len(), 2999);
+}

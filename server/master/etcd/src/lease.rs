@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use api_proto::etcd::authpb::permission::Type;
 use api_proto::etcd::etcdserverpb as pb;
 use bytes::{Bytes, BytesMut};
-use raft_state::store::{LeaseTime, ReadError};
+use raft_state::store::{LEASE_MARGIN, LeaseTime, ReadError};
 use raft_state::{Command, Outcome};
 
 use crate::EtcdApi;
@@ -50,9 +50,12 @@ impl EtcdApi {
                 ..0 => Command::LeaseGrantSigned { id, ttl_s: ttl },
                 _ => Command::LeaseGrant { id, ttl_s: ttl },
             };
+            let proposed = Instant::now();
             match self.propose(grant, deadline).await {
                 Ok(Outcome::LeaseGranted { revision, .. }) => {
                     let header = Some(self.header(revision));
+                    let is_late = proposed.elapsed() > LEASE_MARGIN;
+                    let ttl = if is_late { self.renew_late_grant(id, deadline).await? } else { ttl };
                     return Ok(pb::LeaseGrantResponse { header, id, ttl, error: String::new() });
                 }
                 Ok(other) => {
@@ -65,6 +68,14 @@ impl EtcdApi {
                 Err(status) => return Err(status),
             }
         }
+    }
+
+    /// Returns the TTL to answer with. The leader counts from its own apply, which may have been long before this member's.
+    async fn renew_late_grant(&self, id: i64, deadline: Instant) -> Result<i64, Status> {
+        let times = self.store.lease_keep_alive(vec![id], deadline).await;
+        // A timeout tells the client that the grant may have been applied.
+        let time = times.ok().and_then(|mut times| times.pop()?).ok_or(Status::TIMEOUT)?;
+        Ok(signed(time.left.as_secs()))
     }
 
     pub(crate) async fn lease_revoke(
@@ -194,7 +205,7 @@ async fn renew(api: Arc<EtcdApi>, ids: Vec<i64>, needs_leader: bool, caller: Cal
     };
     let mut out = BytesMut::new();
     for (id, time) in ids.into_iter().zip(times) {
-        let ttl = time.map_or(0, |time: LeaseTime| time.granted_s);
+        let ttl = time.map_or(0, |time: LeaseTime| signed(time.left.as_secs()));
         grpc::append(&pb::LeaseKeepAliveResponse { header: Some(header), id, ttl }, &mut out);
     }
     Ok(out.freeze())

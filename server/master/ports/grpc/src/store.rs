@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use raft_node::Node;
-use raft_state::store::{Cursor, EventBatch, LeaseTime, PastRead, ReadError, ReadLevel, Store};
+use raft_state::store::{Cursor, EventBatch, LEASE_MARGIN, LeaseTime, PastRead, ReadError, ReadLevel, Store};
 use raft_state::txn::OpResponses;
 use raft_state::{Command, Event, KeyRange, Keyring, Outcome, RangeEnd, Refusal, Revision, Snapshot, State, Txn};
 use tonic::{Request, Response, Status};
@@ -172,9 +172,22 @@ impl v1::store_server::Store for Service {
         let ttl_s = ttl_s.max(TTL_MIN_S);
         let id = rand::random_range(1..=i64::MAX);
         let command = Command::LeaseGrant { id, ttl_s };
+        let proposed = Instant::now();
+        let until = deadline(request.metadata());
         let (_, record) = write.propose(&self.node, &*self.store, command, id.to_string()).await?;
-        let id = record.and_then(|first| first.note.parse().ok()).unwrap_or(id);
-        Ok(Response::new(v1::Lease { id, ttl_seconds: ttl_s, remaining_ms: ttl_s * 1000 }))
+        let granted = record.and_then(|first| first.note.parse().ok()).unwrap_or(id);
+
+        let mut remaining_ms = ttl_s * 1000;
+        // The leader counts from its own apply of the first attempt, which may have been long ago.
+        if granted != id || proposed.elapsed() > LEASE_MARGIN {
+            match self.store.lease_keep_alive(vec![granted], until).await {
+                // A retry gets the first response. No key can be attached to a lease that has ended.
+                Ok(times) if granted != id && times == [None] => {}
+                // The grant is applied, so a failed renewal is no error. It only promises no time.
+                times => remaining_ms = lease(granted, times).map_or(0, |lease| lease.get_ref().remaining_ms),
+            }
+        }
+        Ok(Response::new(v1::Lease { id: granted, ttl_seconds: ttl_s, remaining_ms }))
     }
 
     async fn renew_lease(&self, request: Request<v1::LeaseRef>) -> Result<Response<v1::Lease>, Status> {
