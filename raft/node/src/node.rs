@@ -433,7 +433,7 @@ impl Node {
         deadline: Instant,
     ) -> Result<Vec<Option<LeaseTime>>, ReadError> {
         self.refuse_when_stopping().map_err(ReadError::Stopping)?;
-        let times = self.within(deadline, self.leases.request(ids, renew, false)).await?;
+        let times = self.within(deadline, self.leases.times(ids, renew)).await?;
         times.map_err(|_| ReadError::Stopping("the member is stopping".to_owned()))
     }
 

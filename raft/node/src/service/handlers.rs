@@ -13,7 +13,6 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::admission::facts;
 use crate::election::voter::{Event, Voter};
-use crate::leases::replication::DeadlineTable;
 use crate::leases::request::LeaseQueue;
 use crate::maintenance::consistency_check::HashResponder;
 use crate::members::admin::{AdminClient, AdminError};
@@ -195,11 +194,14 @@ impl PeerHandlers {
         let request = request.into_inner();
         let leader = convert::vote_from_pb(request.leader.as_ref())?.leader_id;
         let is_fetch = request.update.is_none();
-        let is_applied = request.update.is_some_and(|update| self.leases.copy.lock().apply(update));
+        let is_applied = match request.update {
+            Some(update) => self.leases.copy.apply(update).await,
+            None => false,
+        };
         // After an update and before a fetch: so a new leader gets every update that was accepted from the last one.
         let vote = self.standings.current().await.map(|standing| standing.vote.leader_id);
         let follows = vote == Some(leader);
-        let copy = (is_fetch && follows).then(|| self.leases.copy.lock().since(&DeadlineTable::default()));
+        let copy = if is_fetch && follows { Some(self.leases.copy.whole().await) } else { None };
         Ok(Response::new(pb::DeadlinesResponse { header, accepted: is_applied && follows, copy }))
     }
 
