@@ -16,6 +16,7 @@ use crate::state::pending_proposals::PendingProposals;
 
 pub(crate) mod batch;
 pub(crate) mod forwarder;
+pub(crate) mod key_check;
 mod lineage;
 pub(crate) mod manager_window;
 pub(crate) mod pacing;

@@ -14,7 +14,10 @@ use openraft::alias::SnapshotOf;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use raft_log::{StateStore, codec};
-use raft_state::{ClusterSetting, Command, CommandId, Event, Keyring, Revision, SequencedCommand, State, WatchCache};
+use raft_state::{
+    Action, ClusterSetting, Command, CommandId, Event, Keyring, Outcome, Refusal, Revision, SequencedCommand, State,
+    WatchCache,
+};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
@@ -242,11 +245,7 @@ impl Applier {
     }
 
     /// Applies an entry. Returns the outcomes of its proposals, each with the id of its first command.
-    fn apply_entry(
-        &mut self,
-        entry: Entry,
-        events: &mut Vec<Event>,
-    ) -> io::Result<Vec<(CommandId, Vec<raft_state::Outcome>)>> {
+    fn apply_entry(&mut self, entry: Entry, events: &mut Vec<Event>) -> io::Result<Vec<(CommandId, Vec<Outcome>)>> {
         let next = self.position.borrow().last_log_id.map_or(0, |last| last.index + 1);
         assert_eq!(entry.log_id.index, next, "entries are applied once each, in their order");
         let mut proposals = Vec::new();
@@ -273,6 +272,7 @@ impl Applier {
             self.state.expire_history(through, time_ms);
         }
         let mut applied = self.state.apply(&commands);
+        self.check_decrypted(&commands, &applied.outcomes)?;
         if let Some(membership) = &membership {
             let ids = |m: &StoredMembership| m.membership().nodes().map(|(id, _)| *id).collect::<Vec<_>>();
             self.state.membership_changed(
@@ -302,6 +302,22 @@ impl Applier {
         events.extend(applied.events);
         let mut outcomes = applied.outcomes.into_iter();
         Ok(ids.into_iter().map(|(id, count)| (id, outcomes.by_ref().take(count).collect())).collect())
+    }
+
+    /// Fails if a write was refused because this member lacks its key. Members with the key have applied it, so this member must
+    /// neither store nor publish the entry. It applies the entry again when it starts with the right key.
+    fn check_decrypted(&self, commands: &[SequencedCommand], outcomes: &[Outcome]) -> Result<(), raft_log::Error> {
+        let all = commands.iter().zip(outcomes);
+        let refused = all.filter(|(_, outcome)| matches!(outcome, Outcome::Refused(Refusal::NotDecryptable)));
+        for write in refused.flat_map(|(sequenced, _)| sequenced.command.object_writes()) {
+            // A malformed value has the same refusal, on every member.
+            if let Action::Put(raft_state::Payload::Sealed { key_id, nonce, ciphertext, .. }) = &write.action
+                && self.state.keyring().open(&write.key, *key_id, nonce, ciphertext).is_none()
+            {
+                return Err(raft_log::Error::WrongKey { revision: self.state.snapshot().revision() + 1 });
+            }
+        }
+        Ok(())
     }
 
     /// Deletes compacted versions from the disk, on a thread of its own; and expired history that a crash has left.

@@ -8,6 +8,7 @@ mod damage;
 mod durations;
 mod faults;
 mod health;
+mod keys;
 mod leases;
 mod members;
 mod outcomes;

@@ -1,7 +1,7 @@
 //! `trireme keys`: rotation of the keys that encrypt Secrets and sign tokens.
 //!
 //! A step is refused until every master runs with the result of the one before: a master that meets a value under a key that
-//! it lacks diverges from the others.
+//! it lacks stops.
 
 use std::path::PathBuf;
 
