@@ -32,6 +32,7 @@ use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::members::admin::{AdminClient, AdminError, ClusterStatus};
 use crate::members::removal::RejoinRefusal;
 use crate::metrics::{Metrics, increment};
+use crate::propose::key_check::KeyCheck;
 use crate::propose::manager_window::ManagerWindow;
 use crate::propose::router::ProposalQueue;
 use crate::raft_status::RaftStatus;
@@ -57,6 +58,7 @@ pub struct Node {
     pub(crate) context: Context,
     pub(crate) pending: Arc<PendingProposals>,
     pub(crate) proposals: ProposalQueue,
+    pub(crate) key_check: KeyCheck,
     pub(crate) manager_window: Arc<ManagerWindow>,
     pub(crate) read_index: ReadIndexQueue,
     pub(crate) leases: LeaseQueue,
@@ -373,6 +375,13 @@ impl Node {
         let over_budget = || self.memory_usage()?.check(&commands, || self.snapshot());
         if let Some(refusal) = self.write_refusal.check(&commands).or_else(over_budget) {
             return rejected(Rejection::ReadOnly(refusal));
+        }
+        if self.key_check.is_needed_for(&commands) {
+            match Box::pin(self.within(deadline, self.key_check.run(&self.context))).await {
+                Ok(Ok(())) => {}
+                Ok(Err(why)) | Err(ReadError::Stopping(why)) => return rejected(Rejection::Stopping(why)),
+                Err(_) => return rejected(Rejection::DeadlineExceeded),
+            }
         }
         let started = tokio::time::Instant::now();
         let limit = self.context.config.limits.proposal_bytes;

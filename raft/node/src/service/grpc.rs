@@ -112,6 +112,10 @@ impl Peer for PeerService {
         self.handlers()?.leases(request).await
     }
 
+    async fn check_key(&self, request: Request<pb::CheckKeyRequest>) -> Result<Response<pb::CheckKeyResponse>, Status> {
+        self.handlers()?.check_key(&request)
+    }
+
     async fn deadlines(
         &self,
         request: Request<pb::DeadlinesRequest>,

@@ -23,6 +23,7 @@ use crate::peer::identity::PeerIdentity;
 use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::peer::stored_logs::stored_entries;
 use crate::propose::batch::QueuedProposal;
+use crate::propose::key_check;
 use crate::propose::manager_window::ManagerWindow;
 use crate::raft::{Raft, raft_stopped};
 use crate::read::pair::Standings;
@@ -110,6 +111,15 @@ impl PeerHandlers {
         let answer = transfer.await.map_err(raft_stopped)?.map_err(raft_stopped)?;
         let refusal = answer.err().map(|e| e.to_string()).unwrap_or_default();
         Ok(Response::new(pb::TransferLeaderResponse { header: self.headers().to(from), refusal }))
+    }
+
+    pub(crate) fn check_key(
+        &self,
+        request: &Request<pb::CheckKeyRequest>,
+    ) -> Result<Response<pb::CheckKeyResponse>, Status> {
+        let header = self.headers().to(self.sender(request, request.get_ref().header.as_ref())?);
+        let has_key = key_check::has_key(&*self.append.member.config.keyring, request.get_ref());
+        Ok(Response::new(pb::CheckKeyResponse { header, has_key }))
     }
 
     pub(crate) async fn offer_snapshot(
