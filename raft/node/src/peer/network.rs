@@ -57,11 +57,14 @@ impl SentSnapshotCheck {
             TransferError::Unreadable(error) => self.damage.report(format!("its snapshot cannot be read: {error}")),
             TransferError::Damaged(status) => {
                 tracing::error!("a peer refuses this member's snapshot: {}", status.message());
+                // The checksums may have been misread.
+                checkpoint.set_files(None);
                 match checkpoint.verify_checkpoint(self.storage.clone(), self.keyring.clone()).await {
                     Ok(_) => tracing::warn!("the snapshot is sound here: it was damaged on its way"),
                     Err(error) => self.damage.report(format!("its snapshot is damaged: {error}")),
                 }
             }
+            TransferError::NotStarted(status) => tracing::trace!("a peer takes no snapshot: {status}"),
             TransferError::Peer(status) => tracing::warn!("sending a snapshot failed: {status}"),
         }
     }

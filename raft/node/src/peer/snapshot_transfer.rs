@@ -3,8 +3,8 @@
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use api_proto::peer as pb;
 use bytes::Bytes;
@@ -37,6 +37,8 @@ pub(crate) enum TransferError {
     Unreadable(io::Error),
     /// The peer says that the snapshot is damaged.
     Damaged(Status),
+    /// The peer is down, or takes no snapshot. Nothing was read.
+    NotStarted(Status),
     /// Any other error of the peer or the network.
     Peer(Status),
 }
@@ -61,10 +63,17 @@ pub(crate) async fn send(
     snapshot: SnapshotOf<TypeConfig, Checkpoint>,
 ) -> Result<SnapshotResponse<TypeConfig>, TransferError> {
     let checkpoint = snapshot.snapshot;
-    let folder = checkpoint.path().to_owned();
-    let files = run_blocking(move || list(&folder)).await.map_err(local)?;
-    let meta = convert::snapshot_meta_to_pb(&snapshot.meta, files);
     let leader = Some(convert::vote_to_pb(&vote));
+    // Checksums need all of the snapshot read, so an empty offer first asks whether the peer takes one. A peer of any release that
+    // does answers that the offer is invalid.
+    let empty = pb::SnapshotOffer { header: header.clone(), leader, meta: None };
+    if let Err(status) = client.offer_snapshot(empty).await
+        && status.code() != Code::InvalidArgument
+    {
+        return Err(TransferError::NotStarted(status));
+    }
+
+    let meta = convert::snapshot_meta_to_pb(&snapshot.meta, cached_list(&checkpoint).await.map_err(local)?);
     let offer = pb::SnapshotOffer { header: header.clone(), leader, meta: Some(meta.clone()) };
     let progress = client.offer_snapshot(offer).await.map_err(remote)?.into_inner();
     headers.check(progress.header.as_ref()).map_err(remote)?;
@@ -140,6 +149,17 @@ async fn read_file(
     }
 }
 
+/// The files of a checkpoint. They are read once, however often a transfer breaks off.
+async fn cached_list(checkpoint: &Checkpoint) -> io::Result<Vec<pb::SnapshotFile>> {
+    if let Some(files) = checkpoint.files() {
+        return Ok(files);
+    }
+    let directory = checkpoint.path().to_owned();
+    let files = run_blocking(move || list(&directory)).await?;
+    checkpoint.set_files(Some(files.clone()));
+    Ok(files)
+}
+
 /// The files of a folder, by name, with their checksums.
 fn list(folder: &Path) -> io::Result<Vec<pb::SnapshotFile>> {
     let mut names = Vec::new();
@@ -188,6 +208,8 @@ pub(crate) struct SnapshotReceiver {
     offered: Arc<Mutex<Option<pb::SnapshotMeta>>>,
     /// Counts offers. A new offer ends an earlier transfer.
     offers: watch::Sender<u64>,
+    /// The answer to all offers after a snapshot that this process has no key for.
+    wrong_key: Arc<OnceLock<Status>>,
 }
 
 impl SnapshotReceiver {
@@ -200,7 +222,16 @@ impl SnapshotReceiver {
     ) -> io::Result<Self> {
         make_empty(&folder)?;
         let (offered, offers) = (Arc::default(), watch::Sender::new(0));
-        Ok(Self { folder, completed: Arc::default(), storage, keyring, metrics, offered, offers })
+        Ok(Self {
+            folder,
+            completed: Arc::default(),
+            storage,
+            keyring,
+            metrics,
+            offered,
+            offers,
+            wrong_key: Arc::default(),
+        })
     }
 
     /// The folder with the partial files of the last offer.
@@ -210,6 +241,9 @@ impl SnapshotReceiver {
 
     /// Takes an offer, and returns how many bytes of each file are here already.
     pub(crate) async fn offer(&self, meta: Option<&pb::SnapshotMeta>) -> Result<Vec<u64>, Status> {
+        if let Some(refusal) = self.wrong_key.get() {
+            return Err(refusal.clone());
+        }
         let meta = meta.ok_or_else(|| Status::invalid_argument("the snapshot offer is empty"))?.clone();
         if let Some(file) = meta.files.iter().find(|f| !is_file_name(&f.name)) {
             return Err(Status::invalid_argument(format!("{:?} names no file of a snapshot", file.name)));
@@ -274,12 +308,20 @@ impl SnapshotReceiver {
             _ => Status::internal(format!("keeping a snapshot: {e}")),
         })?;
         let received = Checkpoint::received(complete, self.storage.clone(), self.keyring.clone()).await;
-        let snapshot = received.map_err(|e| self.refuse(&format!("it was damaged when it was sent: {e}")))?;
+        let snapshot = received.map_err(|error| self.refuse_unreadable(&error))?;
         let position = snapshot.position().map_err(|e| self.refuse(&e.to_string()))?;
         if position.as_ref() != Some(&raft_meta) {
             return Err(self.refuse(&format!("it holds {position:?}, and {raft_meta:?} was offered")));
         }
         Ok((from, vote, SnapshotOf::<TypeConfig, _> { meta: raft_meta, snapshot }))
+    }
+
+    fn refuse_unreadable(&self, error: &io::Error) -> Status {
+        if let Some(raft_log::Error::WrongKey { .. }) = error.get_ref().and_then(|cause| cause.downcast_ref()) {
+            tracing::error!("snapshots are refused until this member restarts: {error}");
+            return self.wrong_key.get_or_init(|| Status::failed_precondition(error.to_string())).clone();
+        }
+        self.refuse(&format!("it was damaged when it was sent: {error}"))
     }
 
     /// Refuses a damaged snapshot. The status makes the sender check its own files.
@@ -358,6 +400,8 @@ mod tests {
     use tests_solo::TestKeyring;
 
     use super::*;
+    use crate::transport::channel::PeerChannel;
+    use crate::transport::tls_channel::TlsChannel;
     use crate::types::SnapshotMeta;
 
     #[test]
@@ -404,6 +448,35 @@ mod tests {
         let newer = meta(8, &[("a", b"abcdef")]);
         assert_eq!(receiver.offer(Some(&newer)).await.expect("an answer"), [0]);
         assert!(receiver.offer(Some(&meta(9, &[("../x", b"")]))).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_is_read_once_and_not_for_a_dead_peer() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let SnapshotReceiver { storage, keyring, .. } = receiver(directory.path());
+        let source = directory.path().join("source");
+        storage.checkpoint(&source).expect("a checkpoint");
+        let checkpoint = Checkpoint::received(source.clone(), storage, keyring).await.expect("a sound checkpoint");
+
+        let dead = TlsChannel::new(|| Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) }));
+        let snapshot = SnapshotOf::<TypeConfig, _> { meta: SnapshotMeta::default(), snapshot: checkpoint.clone() };
+        let client = Client::new(PeerChannel::Tls(dead));
+        let sent = send(client, None, &MessageHeaders::default(), Vote::new_committed(1, 2), snapshot).await;
+        assert!(matches!(sent, Err(TransferError::NotStarted(_))), "{sent:?}");
+        assert_eq!(checkpoint.files(), None);
+
+        let files = cached_list(&checkpoint).await.expect("its files");
+        fs::remove_dir_all(source).expect("a removal");
+        assert_eq!(cached_list(&checkpoint).await.expect("no second read"), files);
+    }
+
+    #[tokio::test]
+    async fn an_empty_offer_tells_whether_snapshots_are_taken() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let receiver = receiver(directory.path());
+        assert_eq!(receiver.offer(None).await.unwrap_err().code(), Code::InvalidArgument);
+        receiver.refuse_unreadable(&raft_log::Error::WrongKey { revision: 2 }.into());
+        assert_eq!(receiver.offer(None).await.unwrap_err().code(), Code::FailedPrecondition);
     }
 
     #[tokio::test]

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use api_proto::peer::SnapshotFile;
 use openraft::alias::SnapshotOf;
 use parking_lot::Mutex;
 use planted_bugs::planted;
@@ -31,6 +32,8 @@ struct Folder {
     obsolete: AtomicBool,
     /// The state in it, when it was received from a peer and checked.
     examined: Mutex<Option<VerifiedCheckpoint>>,
+    /// Its files with their checksums, once a transfer has read them.
+    files: Mutex<Option<Vec<SnapshotFile>>>,
 }
 
 impl Drop for Folder {
@@ -58,7 +61,12 @@ fn remove(path: &Path) -> io::Result<()> {
 
 impl Checkpoint {
     fn at(path: PathBuf) -> Self {
-        Self(Arc::new(Folder { path, obsolete: AtomicBool::new(false), examined: Mutex::default() }))
+        Self(Arc::new(Folder {
+            path,
+            obsolete: AtomicBool::new(false),
+            examined: Mutex::default(),
+            files: Mutex::default(),
+        }))
     }
 
     /// A checkpoint from a peer. Its files are what the peer read, which may be damaged: so all of it is read and
@@ -97,6 +105,15 @@ impl Checkpoint {
     /// The state of a received checkpoint. It can be taken once.
     pub(crate) fn take_verified(&self) -> Option<VerifiedCheckpoint> {
         self.0.examined.lock().take()
+    }
+
+    /// The cached list of its files.
+    pub(crate) fn files(&self) -> Option<Vec<SnapshotFile>> {
+        self.0.files.lock().clone()
+    }
+
+    pub(crate) fn set_files(&self, files: Option<Vec<SnapshotFile>>) {
+        *self.0.files.lock() = files;
     }
 
     pub(crate) fn path(&self) -> &Path {
