@@ -14,7 +14,14 @@ tests:
       - {series: 'trireme_backup_last_success_timestamp_seconds{instance="m1"}', values: '0x90'}
       - {series: 'trireme_backup_last_success_timestamp_seconds{instance="m2"}', values: '60x90'}
       - {series: 'trireme_certificate_expiration_timestamp_seconds{instance="m1", certificate="peer"}', values: '864000x65'}
+      - {series: 'trireme_other_cluster{instance="m1", relation="successor"}', values: '0x5 1x30 0x30'}
     alert_rule_test:
+      - eval_time: 3m
+        alertname: TriremeOtherCluster
+        exp_alerts:
+          - exp_labels: {severity: critical, relation: successor}
+            exp_annotations: {summary: "A second cluster (successor) has this cluster's CA", runbook: 'docs/operate/alerts.md#triremeothercluster'}
+      - {eval_time: 8m, alertname: TriremeOtherCluster, exp_alerts: []}
       - {eval_time: 40s, alertname: TriremeNoLeader, exp_alerts: []}
       - eval_time: 2m
         alertname: TriremeNoLeader

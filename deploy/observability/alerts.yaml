@@ -30,6 +30,13 @@ groups:
         annotations:
           summary: One more lost master stops all writes
           runbook: docs/operate/alerts.md#triremelastquorum
+      - alert: TriremeOtherCluster
+        expr: max by (relation) (trireme_other_cluster) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A second cluster ({{ $labels.relation }}) has this cluster's CA
+          runbook: docs/operate/alerts.md#triremeothercluster
       - alert: TriremeLeaderChanges
         expr: max(increase(trireme_raft_leader_changes_total[15m])) > 6
         for: 1m

@@ -4,6 +4,8 @@
 
 mod connect;
 mod error;
+pub mod lineage;
+mod lineage_check;
 mod reflector;
 mod watch;
 
@@ -23,10 +25,13 @@ use tokio::sync::{Mutex, watch as watch_channel};
 
 pub use connect::Options;
 pub use error::Error;
+pub use lineage_check::SaveClusters;
 pub use reflector::{Change, Reflector};
 pub use watch::Watch;
 
 use self::connect::Connection;
+use self::lineage::KnownClusters;
+use self::lineage_check::LineageCheck;
 
 /// How often a request is sent before the caller gets the error: with [`PAUSE`], for longer than an election takes.
 const ATTEMPTS: usize = 10;
@@ -46,6 +51,9 @@ pub type Observer = fn(&str, Option<u16>, Duration);
 
 struct Inner {
     observer: OnceLock<Observer>,
+    lineage: OnceLock<Arc<LineageCheck>>,
+    /// Counts the changes of cluster. Watches and resource versions do not outlast one.
+    cluster_changes: watch_channel::Sender<u64>,
     endpoints: Vec<String>,
     /// Masters that are tried when none of `endpoints` serves.
     fallbacks: watch_channel::Sender<Vec<String>>,
@@ -75,6 +83,8 @@ impl Client {
         let tls = parking_lot::Mutex::new(tls);
         let inner = Inner {
             observer: OnceLock::new(),
+            lineage: OnceLock::new(),
+            cluster_changes: watch_channel::Sender::new(0),
             endpoints: options.endpoints,
             fallbacks: watch_channel::Sender::default(),
             token: options.token,
@@ -88,6 +98,15 @@ impl Client {
     /// Tells `observer` of each further request of this client and its clones. The first observer stays.
     pub fn observe(&self, observer: Observer) {
         self.inner.observer.get_or_init(|| observer);
+    }
+
+    /// Keeps this client and its clones to one cluster, by the rules of [`lineage`]. Call it before the first request.
+    pub fn follow_lineage(&self, known: KnownClusters, save: SaveClusters) {
+        self.inner.lineage.get_or_init(|| Arc::new(LineageCheck::new(known, save, self.inner.cluster_changes.clone())));
+    }
+
+    fn cluster_changes(&self) -> u64 {
+        *self.inner.cluster_changes.borrow()
     }
 
     /// Names the masters that are tried when none of the configured ones serves. They come last, for they may be out of reach.
@@ -174,11 +193,12 @@ impl Client {
     /// # Errors
     /// As [`Client::get`]; 410 when the revision is too old.
     pub async fn watch(&self, path: &str) -> Result<Watch, Error> {
+        let cluster_changes = self.inner.cluster_changes.subscribe();
         let (response, connection) = self.exchange(Method::GET, path, "", Bytes::new()).await?;
         if !response.status().is_success() {
             return Err(refusal(response).await);
         }
-        Ok(Watch::new(response.into_body(), connection.is_unready.subscribe()))
+        Ok(Watch::new(response.into_body(), connection.is_unready.subscribe(), cluster_changes))
     }
 
     /// A new connection to the master at `endpoint`, upgraded to `protocol` by a GET of `path`.
@@ -192,7 +212,11 @@ impl Client {
         protocol: &'a str,
     ) -> BoxFuture<'a, Result<Upgraded, Error>> {
         Box::pin(async move {
-            let mut tls = ClientConfig::clone(&self.inner.tls.lock());
+            let tls = self.inner.tls.lock().clone();
+            if let Some(lineage) = self.inner.lineage.get() {
+                lineage.verify(endpoint, &tls).await?;
+            }
+            let mut tls = ClientConfig::clone(&tls);
             tls.alpn_protocols = vec![b"http/1.1".to_vec()];
             let request =
                 Request::get(path).header("host", endpoint).header("connection", "Upgrade").header("upgrade", protocol);
@@ -302,12 +326,18 @@ impl Client {
         let mut fallbacks = self.inner.fallbacks.borrow().clone();
         fallbacks.retain(|master| !self.inner.endpoints.contains(master));
         let mut last = Error::Broken("no API server is configured".to_owned());
+        let all = [&self.inner.endpoints[..], &fallbacks].concat();
         let mut lists = [&self.inner.endpoints, &fallbacks];
         lists.rotate_left(fallbacks_first.into());
         for endpoints in lists {
             for _ in 0..endpoints.len() {
                 let tls = self.inner.tls.lock().clone();
-                match connect::connect(&endpoints[connection.1 % endpoints.len()], &tls).await {
+                let endpoint = &endpoints[connection.1 % endpoints.len()];
+                let opened = match self.inner.lineage.get() {
+                    Some(lineage) => Box::pin(lineage.connect(endpoint, &all, &tls)).await,
+                    None => connect::connect(endpoint, &tls).await,
+                };
+                match opened {
                     Ok(opened) => {
                         connection.0 = Some(opened.clone());
                         return Ok(opened);

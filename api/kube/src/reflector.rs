@@ -39,7 +39,7 @@ impl Reflector {
     /// Follows the collection at `path`, which may have selectors in its query.
     pub fn new(client: &Client, path: impl Into<String>) -> Self {
         let (sender, changes) = mpsc::channel(BUFFER);
-        let cursor = Cursor { client: client.clone(), path: path.into(), version: None, sender };
+        let cursor = Cursor { client: client.clone(), path: path.into(), version: None, cluster_changes: 0, sender };
         Self { changes, task: tokio::spawn(cursor.run()) }
     }
 
@@ -69,6 +69,8 @@ struct Cursor {
     path: String,
     /// The resourceVersion that the reader has reached; `None` when a list is needed.
     version: Option<String>,
+    /// How often the client had changed cluster at the last list.
+    cluster_changes: u64,
     sender: mpsc::Sender<Change>,
 }
 
@@ -95,6 +97,15 @@ impl Cursor {
         if matches!(error, Error::Refused { .. }) {
             self.version = None;
         }
+    }
+
+    /// Forgets the version if the client has changed cluster: two restores of one backup use the same versions for different states.
+    fn forget_other_cluster(&mut self) -> bool {
+        let has_changed = self.cluster_changes != self.client.cluster_changes();
+        if has_changed {
+            self.version = None;
+        }
+        has_changed
     }
 
     fn path_with(&self, query: &str) -> String {
@@ -125,12 +136,19 @@ impl Cursor {
 
     async fn follow(&mut self) -> Result<(), Error> {
         if self.version.is_none() {
+            self.cluster_changes = self.client.cluster_changes();
             let items = self.list().await?;
+            if self.forget_other_cluster() {
+                return Ok(());
+            }
             let _ = self.sender.send(Change::Replaced(items)).await;
         }
         let version = self.version.as_deref().unwrap_or_default();
         let path = self.path_with(&format!("watch=true&allowWatchBookmarks=true&resourceVersion={version}"));
         let mut watch = self.client.watch(&path).await?;
+        if self.forget_other_cluster() {
+            return Ok(());
+        }
         while let Some(mut event) = watch.next().await? {
             let object = event["object"].take();
             if event["type"] == "ERROR" && object["code"].as_i64().is_some_and(is_busy) {

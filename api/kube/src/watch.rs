@@ -13,14 +13,19 @@ pub struct Watch {
     body: Incoming,
     /// Turns true when the master is found unready.
     is_unready: watch::Receiver<bool>,
+    cluster_changes: watch::Receiver<u64>,
     pending: BytesMut,
     /// Bytes of `pending` that hold no line end.
     searched: usize,
 }
 
 impl Watch {
-    pub(super) fn new(body: Incoming, is_unready: watch::Receiver<bool>) -> Self {
-        Self { body, is_unready, pending: BytesMut::new(), searched: 0 }
+    pub(super) fn new(
+        body: Incoming,
+        is_unready: watch::Receiver<bool>,
+        cluster_changes: watch::Receiver<u64>,
+    ) -> Self {
+        Self { body, is_unready, cluster_changes, pending: BytesMut::new(), searched: 0 }
     }
 
     /// The next event, `{"type": …, "object": …}`; `None` when the server has ended the watch.
@@ -38,6 +43,7 @@ impl Watch {
             self.searched = self.pending.len();
             let frame = tokio::select! {
                 biased;
+                Ok(()) = self.cluster_changes.changed() => return Err(Error::broken("the node has changed cluster")),
                 frame = self.body.frame() => frame,
                 Ok(_) = self.is_unready.wait_for(|is_unready| *is_unready) => return Err(Error::unready()),
             };

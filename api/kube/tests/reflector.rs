@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_json::{Value, json};
+use api_kube::lineage::{self, KnownClusters};
 use api_kube::{Change, Client, Options, Reflector};
 use bytes::Bytes;
 use http::{Request, Response};
@@ -73,6 +74,10 @@ impl Master {
         let response = Response::builder().status(code).body(StreamBody::new(body.into())).unwrap();
         assert!(reply.send(response).is_ok(), "the client has left");
         Body(chunks)
+    }
+
+    async fn lineage(&mut self, id: &str) {
+        self.answer(lineage::PATH, 200).await.send(&json!({"id": id, "ready": true}).to_string());
     }
 
     async fn list(&mut self, version: &str, items: &[Value]) {
@@ -281,4 +286,37 @@ async fn requests_that_fail_together_advance_by_one_master() {
     };
     let (first, second, ()) = tokio::join!(client.get(PODS), client.get(PODS), masters);
     assert_eq!(first.unwrap(), second.unwrap());
+}
+
+/// The client of a node of the cluster `b`, which was restored from `a`.
+fn node_client(masters: &[&Master]) -> Client {
+    let client = client(masters);
+    let known = KnownClusters { own: Some("b".to_owned()), ancestors: vec!["a".to_owned()], ..Default::default() };
+    client.follow_lineage(known, Arc::new(|_| {}));
+    client
+}
+
+#[tokio::test]
+async fn a_node_tells_an_ancestor_and_uses_an_earlier_release() {
+    let mut ancestor = Master::start().await;
+    let mut earlier = Master::start().await;
+    let mut reflector = Reflector::new(&node_client(&[&ancestor, &earlier]), PODS);
+    ancestor.lineage("a").await;
+    ancestor.answer(lineage::PATH, 200).await;
+    earlier.answer(lineage::PATH, 403).await;
+    earlier.list("5", &[]).await;
+    assert_eq!(next(&mut reflector).await, Change::Replaced(Vec::new()));
+    assert!(ancestor.calls.is_empty());
+}
+
+#[tokio::test]
+async fn a_node_stays_with_its_cluster_and_reports_a_drill() {
+    let mut drill = Master::start().await;
+    let mut own = Master::start().await;
+    let mut reflector = Reflector::new(&node_client(&[&drill, &own]), PODS);
+    drill.lineage("c").await;
+    own.lineage("b").await;
+    own.answer(lineage::PATH, 200).await;
+    own.list("5", &[]).await;
+    assert_eq!(next(&mut reflector).await, Change::Replaced(Vec::new()));
 }

@@ -46,7 +46,7 @@ use trireme_https::catch_up::CatchUpGate;
 use trireme_https::client_authentication::{ApiTls, ClientAuthorities, ServerTls};
 use trireme_https::{https_server, middleware};
 use trireme_join::check_members;
-use trireme_operations::monitoring::{MasterStatus, report_memory_limit};
+use trireme_operations::monitoring::{MasterStatus, lineage, report_memory_limit};
 use trireme_outbound::NetworkDialer;
 use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::{CredentialFiles, MasterCredentials};
@@ -357,6 +357,7 @@ fn serve(
         let api_port = api_listener.local_addr()?.port();
         let virtual_address = duties.virtual_address.map(|address| (address, api_port).into());
         api.router = api.router.merge(trireme_operations::master_discovery::virtual_address_router(virtual_address));
+        api.router = api.router.merge(lineage::router(api.status.clone()));
         let api_tls = watch::Sender::new(api_tls(&ca.borrow(), &credentials.api, &access.authorities)?);
         let tls = api_tls.subscribe();
         let etcd_tls = etcd.as_ref().and_then(EtcdPort::tls_sender);
@@ -365,7 +366,7 @@ fn serve(
             authorities: access.authorities.clone(),
             peer: peer_tls,
             etcd: etcd_tls,
-            status: api.status,
+            status: api.status.clone(),
             dialer: api.dialer,
             certificates,
             active_ca,
@@ -375,6 +376,7 @@ fn serve(
         tokio::spawn(readiness::notify_systemd(node.clone(), kubernetes.clone()));
         let mut tasks = Tasks::default();
         tasks.spawn_background(report_memory_limit(node.metrics().clone()));
+        tasks.spawn_background(lineage::search(api.status));
         if let Some(list) = member_list {
             tasks.spawn_background(list.keep(node.clone()));
         }

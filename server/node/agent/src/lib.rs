@@ -6,6 +6,7 @@ mod cluster;
 pub mod join;
 pub mod known_masters;
 pub mod kubelet_config;
+mod lineage_file;
 pub mod network;
 mod port_clients;
 mod process_metrics;
@@ -22,10 +23,12 @@ use prometheus_client::registry::Registry;
 use trireme_pki::CertifiedKey;
 use trireme_process::shutdown;
 
+pub use lineage_file::LINEAGE_FILE;
 pub use server_kubelet::run_watchdog;
 
 use self::certificates::NodeCertificates;
 use self::cluster::ClusterFlags;
+use self::lineage_file::LineageFile;
 
 /// `trireme agent`
 #[derive(Debug, clap::Args)]
@@ -50,6 +53,9 @@ pub struct Args {
     /// Node name. Repeatable with --simulated. [default: the host name]
     #[arg(long = "node")]
     nodes: Vec<String>,
+    /// Make a stopped node forget its cluster and the clusters that it has left, and exit.
+    #[arg(long)]
+    reset_lineage: bool,
     /// Where its metrics are served.
     #[command(flatten)]
     metrics: trireme_metrics::port::Args,
@@ -64,13 +70,23 @@ pub struct Args {
 /// Runs nodes as a process.
 pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
-        let api = args.cluster.masters()?;
         let ca = args.ca.take().unwrap_or_else(|| args.tls_dir.join("ca.crt"));
         if args.nodes.is_empty() {
             args.nodes.push(server_kubelet::hostname());
         }
+        if args.reset_lineage {
+            return reset_lineage(&args);
+        }
+        let api = args.cluster.masters()?;
         if args.simulated { run_simulated(args, api, &ca).await } else { Box::pin(run_real(args, api, &ca)).await }
     })
+}
+
+fn reset_lineage(args: &Args) -> Result<()> {
+    if !args.simulated {
+        return LineageFile::in_root_dir(&args.real.kubelet.root_dir).reset();
+    }
+    args.nodes.iter().try_for_each(|name| LineageFile::beside_certificate(&args.tls_dir.join(name)).reset())
 }
 
 async fn run_real(mut args: Args, api: Vec<String>, ca: &Path) -> Result<()> {

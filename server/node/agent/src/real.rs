@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use trireme_process::{shutdown, systemd};
 
 use crate::certificates::{self, NodeCertificates};
+use crate::lineage_file::LineageFile;
 use crate::process_metrics;
 
 /// The flags of a node that runs containers.
@@ -36,6 +37,7 @@ pub struct Flags {
 pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::Receiver<bool>) -> Result<()> {
     let (name, api, client) = (certificates.node.clone(), certificates.api.clone(), certificates.client()?);
     let address = flags.node_ip.or_else(|| server_kubelet::default_address(&api)).unwrap_or(Ipv4Addr::LOCALHOST.into());
+    LineageFile::in_root_dir(&flags.kubelet.root_dir).attach(&client)?;
     client.observe(process_metrics::count_request);
     let (masters, certificate_files) = (client.clone(), certificates.files());
     let tls = ServerTls {

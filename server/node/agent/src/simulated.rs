@@ -15,6 +15,8 @@ use trireme_process::systemd;
 
 pub use trireme_simulated_node::{AgentMetrics, Behaviour};
 
+use crate::lineage_file::LineageFile;
+
 /// Name and certificate of a node.
 #[derive(Clone, Debug)]
 pub struct NodeIdentity {
@@ -56,6 +58,7 @@ pub fn run(options: Options) -> BoxFuture<'static, Result<()>> {
                 identity.pair.cert_pem,
                 identity.pair.key_pem,
             ))?;
+            LineageFile::beside_certificate(&identity.stem).attach(&client)?;
             renewals.spawn(renew(client.clone(), options.ca_pem.clone(), identity.stem));
             let number = u32::try_from(index).unwrap_or(u32::MAX);
             nodes.spawn(trireme_simulated_node::run(

@@ -283,3 +283,72 @@ async fn backups_to_s3_upload_in_parts_and_resume_after_errors() -> Result<()> {
     ensure!(lost.contains("NoSuchKey"), "{lost}");
     Ok(())
 }
+
+/// Reads a path at a master until the answer is as expected.
+async fn wait_for_answer(
+    cluster: &Cluster,
+    index: usize,
+    path: &str,
+    expected: impl Fn(&Value) -> bool,
+) -> Result<Value> {
+    let begun = Instant::now();
+    loop {
+        match async { cluster.client(index).await?.get(path).await?.success() }.await {
+            Ok(answer) if expected(&answer) => return Ok(answer),
+            last => ensure!(begun.elapsed() < TIMEOUT, "{path} at m{}: {last:?}", index + 1),
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_returns_to_a_replaced_cluster_only_after_a_reset() -> Result<()> {
+    const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/node-1";
+    let cluster = Cluster::up(3, 1)?;
+    let at = |name: &str| cluster.dir().join(name).display().to_string();
+    let read = async |index, path| wait_for_answer(&cluster, index, path, |_| true).await;
+    let hears = async |index, relation: &str, source: &str| {
+        let news = json!([{"relation": relation, "source": source}]);
+        wait_for_answer(&cluster, index, "/trireme/standing", |report| report["otherClusters"] == news).await
+    };
+    let old = read(0, "/trireme/lineage").await?;
+    read(0, LEASE).await?;
+    snapshot(&["save", &at("backup"), "--kubeconfig", &at("kubeconfig")], &[])?;
+
+    // m1 is restored in place, and gets the node.
+    let first = read(0, "/trireme/cluster").await?["members"][0].take();
+    let member = format!("1=m1,{},{}", first["peerAddress"].as_str().context("an address")?, cluster.api(0));
+    for name in ["m1", "m2", "m3"] {
+        cluster.local(&["stop", name])?;
+    }
+    std::fs::remove_dir_all(at("m1/data"))?;
+    let flags = ["--data-dir", &at("m1/data"), "--member", &member, "--secrets-key", &at("pki/secrets.key")];
+    snapshot(&[&["restore", &at("backup"), "--cluster-id=restored"][..], &flags].concat(), &[])?;
+    cluster.start("m1")?;
+    ensure!(read(0, "/trireme/lineage").await?["ancestors"] == json!([old["id"]]));
+    let restored = read(0, LEASE).await?;
+    wait_for_answer(&cluster, 0, LEASE, |lease| lease["spec"] != restored["spec"]).await?;
+
+    // The old masters return. Both clusters hear of each other, and go on serving.
+    std::thread::scope(|scope| {
+        let second = scope.spawn(|| cluster.start("m2"));
+        cluster.start("m3").and(second.join().expect("no panic"))
+    })?;
+    wait_for_answer(&cluster, 0, "/trireme/standing", |report| report["otherClusters"][0]["relation"] == "ancestor")
+        .await?;
+    let left = read(1, LEASE).await?;
+
+    // The node refuses them, even after its own restart, and with its cluster down.
+    cluster.local(&["stop", "nodes"])?;
+    cluster.local(&["stop", "m1"])?;
+    cluster.start("nodes")?;
+    hears(1, "successor", "system:node:node-1").await?;
+    hears(2, "successor", "system:node:node-1").await?;
+    cluster.local(&["stop", "nodes"])?;
+    ensure!(read(1, LEASE).await?["spec"] == left["spec"], "the node has reported to the replaced cluster");
+
+    let reset = ["agent", "--simulated", "--node=node-1", "--tls-dir", &at("nodes/tls"), "--reset-lineage"];
+    ensure!(Command::new(binary()).args(reset).output()?.status.success());
+    cluster.start("nodes")?;
+    wait_for_answer(&cluster, 1, LEASE, |lease| lease["spec"] != left["spec"]).await.map(drop)
+}

@@ -64,7 +64,7 @@ impl Recover {
         explain(&survivor, output);
         say!("\n{name} is a cluster of its own now, {cluster_id}. Start it as before.");
         say!(
-            "It refuses the other masters of {}. Keep them stopped: they could still serve each other.",
+            "It refuses the other masters of {}. Keep them stopped, also after a reboot (`systemctl disable --now trireme-server`): they could still serve each other.",
             survivor.cluster_id
         );
         say!("Once you have checked the data, add each of them again with `trireme cluster add --name NAME`.");

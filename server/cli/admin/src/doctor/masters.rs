@@ -3,6 +3,7 @@
 use api_kube::Options;
 use futures::future::join_all;
 use trireme_operations::monitoring::cluster::{self, ClusterReport};
+use trireme_operations::monitoring::other_clusters::{ClusterRelation, OtherCluster};
 use trireme_process::clock::now_us;
 
 use super::access::{connect, get_from};
@@ -21,6 +22,9 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
         let advice =
             format!("start it and open ports 2380 and 6443 between the masters, or `trireme cluster remove {name}`");
         findings.problem("quorum", format!("{name} does not serve: {why}"), advice);
+    }
+    for report in &reports {
+        report.other_clusters.iter().for_each(|other| report_other_cluster(&report.name, other, findings));
     }
     let voters = cluster.members.iter().filter(|member| member.voter).count();
     let Some(leader) = reports.iter().find(|report| report.leads) else {
@@ -72,6 +76,19 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
         }
         Some(it) => findings.otherwise("backups", format!("{} in {}", it.kept, it.place)),
     }
+}
+
+fn report_other_cluster(master: &str, other: &OtherCluster, findings: &mut Findings) {
+    let what = match other.relation {
+        ClusterRelation::Successor => "a cluster that was restored or recovered from its own",
+        ClusterRelation::Ancestor => "the cluster that its own has replaced",
+        ClusterRelation::Other => "another cluster with the same CA",
+    };
+    findings.problem(
+        "lineage",
+        format!("{master} has heard of {what}, from {}", other.source),
+        "decide which cluster stays, and run `systemctl disable --now trireme-server` on the masters of the other",
+    );
 }
 
 /// Asks each master from this machine.
@@ -132,6 +149,7 @@ mod tests {
             ("term", json!(1), None),
             ("leads", json!(false), Some("no master leads")),
             ("ready", json!(false), Some("m1 does not serve")),
+            ("otherClusters", json!([{"relation": "successor", "source": "n1"}]), Some("was restored or recovered")),
             ("backups", json!(null), Some("none are scheduled")),
             ("backups", json!({"everyS": 100, "lastS": 700}), Some("is overdue")),
             ("backups", json!({"everyS": 100, "lastS": 950, "failing": "full"}), Some("they fail: full")),

@@ -15,6 +15,7 @@ use trireme_pki::credentials::MasterIdentity;
 use trireme_pki::keyring::Keyring;
 
 use super::history::History;
+use super::other_clusters::OtherClusters;
 use super::report::{ManagerReport, MasterReport};
 use super::{sampler, store};
 
@@ -37,6 +38,7 @@ pub struct MasterStatus {
     has_ca_key: bool,
     backups: Arc<trireme_backup::BackupStatus>,
     pub(super) history: Arc<History>,
+    pub(super) other_clusters: Arc<OtherClusters>,
     pub(super) registry: Registry,
     begun: Instant,
     /// The certificate for requests to other masters.
@@ -82,6 +84,8 @@ impl MasterStatus {
         manager.register(&mut registry);
         process::register(&mut registry, certificates.clone());
         registry.register_collector(Box::new(trireme_backup::BackupMetrics(backups.clone())));
+        let other_clusters = Arc::<OtherClusters>::default();
+        registry.register_collector(Box::new(other_clusters.clone()));
         let history = Arc::new(History::default());
         tokio::spawn(sampler::run(Arc::downgrade(&node), Arc::downgrade(&requests), Arc::downgrade(&history)));
         tokio::spawn(sampler::follow(node.status(), Arc::downgrade(&history)));
@@ -95,6 +99,7 @@ impl MasterStatus {
             has_ca_key,
             backups,
             history,
+            other_clusters,
             registry,
             begun,
             identity,
@@ -144,6 +149,7 @@ impl MasterStatus {
             kms_error: self.keyring.kms_health().and_then(Result::err),
             has_ca_key: Some(self.has_ca_key),
             backups: self.backups.report(),
+            other_clusters: self.other_clusters.recent(Instant::now()),
             process: process::usage(),
             recent: self.history.latest(),
             uptime_s: self.begun.elapsed().as_secs(),

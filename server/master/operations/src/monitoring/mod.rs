@@ -4,8 +4,10 @@
 
 pub mod cluster;
 mod history;
+pub mod lineage;
 mod master_status;
 mod memory_limit;
+pub mod other_clusters;
 pub mod report;
 mod sampler;
 mod store;

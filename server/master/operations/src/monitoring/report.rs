@@ -12,6 +12,7 @@ use trireme_pki::CertifiedKey;
 use trireme_pki::certificates::CertificateInfo;
 
 use super::history::Sample;
+use super::other_clusters::OtherCluster;
 
 /// The path of the report.
 pub const PATH: &str = "/trireme/standing";
@@ -80,6 +81,8 @@ pub struct MasterReport {
     pub has_ca_key: Option<bool>,
     /// Scheduled backups; `None` where there are none.
     pub backups: Option<trireme_backup::BackupReport>,
+    /// Other clusters with this CA that it has recently heard of.
+    pub other_clusters: Vec<OtherCluster>,
     /// Memory, processor time, descriptors.
     pub process: process::ProcessUsage,
     /// The last second.

@@ -1,0 +1,86 @@
+//! The lineage route, by which nodes and masters tell clusters apart, and the leader's search for other clusters.
+//!
+//! GET needs no certificate: a node takes a refusal for an earlier release, and would then use a cluster that has revoked it.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use api_kube::lineage::{LineageReport, PATH};
+use api_rest::{Identity, Status};
+use axum::extract::{Request, State};
+use axum::routing::get;
+use axum::{Json, Router};
+use futures::future::join_all;
+use raft_node::{MASTERS_GROUP, Node};
+use raft_state::LineageRecord;
+use raft_state::store::Store;
+
+use super::master_status::MasterStatus;
+
+/// Between two searches, and the limit of one: about as often as Prometheus reads the result.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(15);
+/// Room for thousands of ancestors.
+const BODY_BYTES_MAX: usize = 64 << 10;
+/// How long a report may take to arrive: it is sent in one piece.
+const BODY_LIMIT: Duration = Duration::from_secs(10);
+
+/// A master's route.
+pub fn router(master: Arc<MasterStatus>) -> Router {
+    Router::new().route(PATH, get(serve).post(receive)).with_state(master)
+}
+
+fn own_report(node: &Node) -> Result<LineageReport, Status> {
+    let status = node.status().borrow().clone();
+    let snapshot = node.snapshot();
+    let metadata = snapshot.cluster_metadata();
+    match metadata.lineage(node.cluster_id()) {
+        Some(lineage) => {
+            let ancestors = lineage.ancestors.iter().map(ToString::to_string).collect();
+            Ok(LineageReport { id: Some(lineage.id.to_string()), ancestors, ready: status.ready })
+        }
+        None if status.leads || metadata.record::<LineageRecord>().is_some() => {
+            Err(Status::unavailable("this cluster has not stored its lineage yet"))
+        }
+        None => Ok(LineageReport { ready: status.ready, ..LineageReport::default() }),
+    }
+}
+
+async fn serve(State(master): State<Arc<MasterStatus>>) -> Result<Json<LineageReport>, Status> {
+    own_report(&master.node).map(Json)
+}
+
+async fn receive(State(master): State<Arc<MasterStatus>>, request: Request) -> Result<Json<bool>, Status> {
+    let sender = request.extensions().get::<Identity>().cloned().ok_or_else(Status::unauthorized)?;
+    if sender.node().is_none() && !sender.is_in(MASTERS_GROUP) {
+        return Err(Status::not_authorized("only nodes and masters may report another cluster".to_owned()));
+    }
+
+    let body = tokio::time::timeout(BODY_LIMIT, axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX)).await;
+    let body = body.map_err(|_| Status::timeout("timed out reading the request body"))?;
+    let body = body.map_err(|_| Status::too_large(BODY_BYTES_MAX))?;
+    let other = api_json::from_slice(&body).map_err(|error| Status::bad_request(error.to_string()))?;
+    Ok(Json(master.other_clusters.record(&own_report(&master.node)?, &other, &sender.user, Instant::now())))
+}
+
+/// While this master leads, looks for other clusters at its members' addresses. A restore in place or a recovery puts one there.
+pub async fn search(master: Arc<MasterStatus>) {
+    let mut status = master.node.status();
+    while let Ok(now) = status.wait_for(|status| status.leads).await.map(|status| status.clone()) {
+        let others = now.members.iter().filter(|member| member.id != now.id && !member.api_address.is_empty());
+        let comparisons = join_all(others.map(|member| compare(&master, &member.api_address)));
+        // Members that do not answer have alerts of their own.
+        let _ = tokio::time::timeout(SEARCH_INTERVAL, comparisons).await;
+        tokio::time::sleep(SEARCH_INTERVAL).await;
+    }
+}
+
+/// If the master at this address belongs to another cluster, both sides learn of it.
+async fn compare(master: &MasterStatus, address: &str) -> Option<()> {
+    let own = own_report(&master.node).ok()?;
+    let client = master.client(address).ok()?;
+    let other = api_json::from_value(client.get(PATH).await.ok()?).ok()?;
+    if master.other_clusters.record(&own, &other, address, Instant::now()) {
+        client.create(PATH, &api_json::to_value(&own).ok()?).await.ok()?;
+    }
+    Some(())
+}

@@ -1,0 +1,67 @@
+//! The file in which a node remembers its cluster, and the clusters that it has left.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use api_kube::Client;
+use api_kube::lineage::KnownClusters;
+use trireme_pki::write_private;
+use trireme_process::say;
+
+/// The name of the file in `--root-dir`.
+pub const LINEAGE_FILE: &str = "lineage.json";
+
+pub(crate) struct LineageFile(PathBuf);
+
+impl LineageFile {
+    /// A real node keeps it with its volumes, because its `--tls-dir` may be read-only.
+    pub(crate) fn in_root_dir(root_dir: &Path) -> Self {
+        Self(root_dir.join(LINEAGE_FILE))
+    }
+
+    /// A simulated node has no other directory than that of its certificate.
+    pub(crate) fn beside_certificate(stem: &Path) -> Self {
+        Self(stem.with_added_extension(LINEAGE_FILE))
+    }
+
+    /// Keeps a new client to the cluster in the file, and the file current.
+    pub(crate) fn attach(self, client: &Client) -> Result<()> {
+        let known = self.read().with_context(|| {
+            format!(
+                "cannot read {}. If only one cluster runs, `trireme agent --reset-lineage` is safe",
+                self.0.display()
+            )
+        })?;
+        let save = move |known: &KnownClusters| {
+            if let Err(error) = self.write(known) {
+                tracing::warn!("this node remembers its cluster only until it restarts: {error:#}");
+            }
+        };
+        client.follow_lineage(known, Arc::new(save));
+        Ok(())
+    }
+
+    pub(crate) fn reset(&self) -> Result<()> {
+        let path = self.0.display();
+        match std::fs::remove_file(&self.0) {
+            Ok(()) => say!("removed {path}; at its next start the node joins the first cluster that answers"),
+            Err(error) if error.kind() == ErrorKind::NotFound => say!("nothing to reset: {path} does not exist"),
+            Err(error) => return Err(error).with_context(|| format!("removing {path}")),
+        }
+        Ok(())
+    }
+
+    fn read(&self) -> Result<KnownClusters> {
+        match std::fs::read(&self.0) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(KnownClusters::default()),
+            bytes => Ok(api_json::from_slice(&bytes?)?),
+        }
+    }
+
+    fn write(&self, known: &KnownClusters) -> Result<()> {
+        std::fs::create_dir_all(self.0.with_file_name(""))?;
+        write_private(&self.0, api_json::to_value(known)?.to_string().as_bytes())
+    }
+}
