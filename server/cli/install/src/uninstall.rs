@@ -195,6 +195,7 @@ fn paths(installation: &Installation, keeps_data: bool) -> Vec<PathBuf> {
         let has_pods =
             installation.is_node && !(installation.kubelet_kubeconfig.is_some() && units::is_active(units::KUBELET));
         paths.extend(has_pods.then(|| installation.root_dir().join("pods")));
+        paths.extend(installation.is_node.then(|| installation.root_dir().join(trireme_agent::LINEAGE_FILE)));
         // A file system that is mounted there may hold the backups of all masters.
         let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
         let is_shared = |path: &Path| path == Path::new(BACKUPS) && device(path) != path.parent().and_then(device);

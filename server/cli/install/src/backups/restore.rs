@@ -62,8 +62,9 @@ pub fn stage(args: &mut Args) -> Result<Option<StagedCluster>> {
     let has_data = data_dir.join("log").exists() || (unfinished.is_none() && data_dir.join("state").exists());
     ensure!(
         !has_data && !units::is_active(units::MASTER),
-        "this machine has a cluster, and a restore never overwrites one. To replace it, run `systemctl stop trireme-server` on \
-         every master, move {} away, and run this command again",
+        "this machine has a cluster, and a restore never overwrites one. To replace it, run \
+         `systemctl disable --now trireme-server` on every master, so that no reboot starts the old cluster. Then \
+         move {} away, and run this command again",
         data_dir.display()
     );
     let name =
