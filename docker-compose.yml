@@ -56,9 +56,6 @@ x-master: &master
     TRIREME_BACKUP_TO: &backups ${TRIREME_BACKUP_TO:-/backups}
     TRIREME_BACKUP_EVERY: &often ${TRIREME_BACKUP_EVERY:-6h}
     TRIREME_MEMBERS: "1=m1,10.231.${TRIREME_NET:-88}.11:2380,10.231.${TRIREME_NET:-88}.11:6443,https://127.0.0.1:${TRIREME_NET:-88}71;2=m2,10.231.${TRIREME_NET:-88}.12:2380,10.231.${TRIREME_NET:-88}.12:6443,https://127.0.0.1:${TRIREME_NET:-88}72;3=m3,10.231.${TRIREME_NET:-88}.13:2380,10.231.${TRIREME_NET:-88}.13:6443,https://127.0.0.1:${TRIREME_NET:-88}73"
-  # Compose drops the fixed address of a container that it keeps while it replaces the network. This makes it replace both.
-  labels:
-    trireme.dynamic-addresses: &dynamic-addresses "10.231.${TRIREME_NET:-88}.128/25"
   # Leadership moves before a master goes; requests in flight are finished.
   stop_grace_period: 15s
   healthcheck: &health
@@ -289,11 +286,7 @@ services:
 networks:
   trireme:
     ipam:
-      config:
-        - subnet: "10.231.${TRIREME_NET:-88}.0/24"
-          gateway: "10.231.${TRIREME_NET:-88}.1"
-          # Other containers get their addresses from here, so that none takes that of a master that is down.
-          ip_range: *dynamic-addresses
+      config: [{subnet: "10.231.${TRIREME_NET:-88}.0/24"}]
 
 volumes:
   authority:

@@ -155,10 +155,9 @@ def three_and_five_masters() -> None:
 
 
 def users_containers() -> None:
-    """They get no master's address, and with internal-etcd.yml the member list names addresses that they reach."""
+    """With internal-etcd.yml the member list names addresses that they reach."""
     run("docker", "run", "-d", "--name=app", "--network=test_trireme", "trireme:dev", "etcd")
     app = json.loads(run("docker", "inspect", "app"))[0]
-    assert int(app["NetworkSettings"]["Networks"]["test_trireme"]["IPAddress"].split(".")[-1]) >= 128
     os.environ["COMPOSE_FILE"] += f":{TREE}/deploy/docker/internal-etcd.yml"
     compose("--profile=five", "up", "-d")
     inside = ["nsenter", "--net", f"--target={app['State']['Pid']}", "env", "ETCDCTL_ENDPOINTS=https://10.231.88.11:2379"]
