@@ -442,7 +442,7 @@ nightly_sim() {
   local script
   attempt ./x sim --from "$seed" --seconds 1200
   attempt ./x sim --from "$seed" --seconds 1200 --shipped
-  for script in kill-in-install late-answers spare-follower lasting; do
+  for script in kill-in-install late-answers spare-follower lasting disk-loss; do
     attempt ./x sim --from "$seed" --seconds 300 --shipped --script "$script"
   done
 }
@@ -577,7 +577,7 @@ cmd_etcd() { ## etcd [--only PATTERN] [--jobs N]: etcd's own end-to-end tests, w
   has go || die "etcd's tests need Go 1.26 or newer"
   prepare_comparison; exec tests/suite/etcd_tests.py "$@"; }
 
-cmd_clients() { ## clients [patroni] [apiserver] [counters] [planted] [compose]: real clients through a move from etcd and back, and through kills; needs root and Go
+cmd_clients() { ## clients [patroni] [apiserver] [counters] [planted] [scenarios] [locks] [planted-locks] [compose]: real clients through a move from etcd and back, and through kills; needs root and Go
   has go || die "these tests need Go 1.26 or newer"
   prepare_comparison
   compile -p trireme -p jepsen --features trireme/planted-bugs

@@ -63,7 +63,7 @@ jobs:
       - run: ./x test --all
       - run: ./x machines lifecycle test_release test_upgrade
       - run: ./x chaos release --minutes 10
-  # Only this job can write, and it runs no code of the tree or its dependencies.
+  # The jobs that can write run no code of the dependencies.
   publish:
     needs: [test, test-artifact]
     runs-on: ubuntu-24.04
@@ -92,3 +92,15 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
           IS_PRERELEASE: ${{ contains(github.ref_name, '-') }}
+  go-module:
+    needs: publish
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+      - name: Tag the Go module under this repository's address
+        run: |
+          tag=$(deploy/go-module.sh "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" "$GITHUB_REF_NAME")
+          git push origin "refs/tags/$tag"
