@@ -68,6 +68,8 @@ pub struct Log<A> {
     pub is_only_voter: bool,
     /// The highest member id that its cluster has issued; `None` unless it is ready.
     pub last_id: Option<u64>,
+    /// The id of its cluster's lineage, if it has applied one.
+    pub lineage: Option<u64>,
 }
 
 /// What a peer's address replied. Silence, and a peer that is still starting, are no reply.
@@ -96,6 +98,8 @@ pub struct Testimony<A> {
     pub last: Position,
     /// As [`Log::masters`], without the asker.
     pub masters: Vec<(u64, A)>,
+    /// As [`Log::lineage`].
+    pub lineage: Option<u64>,
     /// Whether it leads, and a quorum without the asker has confirmed that.
     pub leads: bool,
     /// The birth with which the asker's id is a founder; 0 if it is none.

@@ -94,7 +94,12 @@ impl<A: Clone + Default + Ord> Admission<A> {
     }
 
     /// Takes in a peer's reply. What a peer has said still counts after its process has ended.
-    pub fn hear(&mut self, address: A, reply: Reply<A>) {
+    pub fn hear(&mut self, address: A, mut reply: Reply<A>) {
+        // A stranger that follows this member's id may follow a clone of it, which must not stop the original.
+        let follows_own_id = matches!(&reply, Reply::Member(peer) if peer.vote.candidate == self.id);
+        if follows_own_id && self.stage == Stage::Admitted && self.callers.contains(&address) {
+            reply = Reply::Absent;
+        }
         if reply != Reply::Absent || !self.replies.contains_key(&address) {
             self.replies.insert(address, reply);
         }

@@ -3,7 +3,7 @@
 //! `tests/model_check` removes each rule in turn, and expects a counterexample or names the test that then fails.
 
 use crate::decision::{Decision, Loss, Wait};
-use crate::facts::{Disk, Log, Reply};
+use crate::facts::{Disk, Log, Reply, Testimony};
 use crate::machine::{Admission, Stage};
 
 /// One rule.
@@ -143,10 +143,14 @@ impl<A: Clone + Default + Ord> Admission<A> {
         self.is_checking().then_some(Decision::Fence(Loss::Campaign(vote.term)))
     }
 
-    /// The only voter has committed every change of its cluster, so it knows every id.
+    /// The only voter has committed every change of its cluster, so it knows every id. A cluster that has replaced it has
+    /// forgotten its birth, and one of an earlier release has no lineage.
     fn lost_member(&self, log: &Log<A>) -> Ruling<A> {
         let last_id = log.last_id?;
-        let (_, peer) = self.testimonies().find(|(_, peer)| peer.your_birth == self.birth && peer.id > last_id)?;
+        let is_ours = |peer: &Testimony<A>| {
+            peer.your_birth == self.birth || (log.lineage.is_some() && peer.lineage == log.lineage)
+        };
+        let (_, peer) = self.testimonies().find(|(_, peer)| is_ours(peer) && peer.id > last_id)?;
         log.is_only_voter.then_some(Decision::Fence(Loss::Member(peer.id)))
     }
 

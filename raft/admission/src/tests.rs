@@ -19,7 +19,10 @@ fn checking(others: &[u64]) -> (Admission<u64>, Log<u64>) {
     let mut admission = opened(used());
     admission.advance(&Decision::Resume(1));
     let masters = others.iter().map(|id| (*id, *id)).collect();
-    (admission, Log { vote: VOTE, last: LAST, masters, is_only_voter: others.is_empty(), last_id: None })
+    (
+        admission,
+        Log { vote: VOTE, last: LAST, masters, is_only_voter: others.is_empty(), last_id: None, lineage: Some(5) },
+    )
 }
 
 /// Asserts a decision, and that it is another without the rule.
@@ -80,6 +83,14 @@ fn the_only_voter_yields_to_its_own_later_members() {
     assert_eq!(admission.decide(&log).1, Decision::Stay);
     assert_eq!(admission.decide(&Log { last_id: None, ..log.clone() }).1, Decision::Stay);
 
+    // One that follows a clone.
+    admission.hear_caller(5);
+    admission.hear(5, Reply::Member(Testimony { id: 5, your_birth: BIRTH, vote: VOTE, ..Testimony::default() }));
+    assert_eq!(admission.decide(&log).1, Decision::Stay);
+
+    let mut replaced = admission.clone();
+    replaced.hear(3, Reply::Member(Testimony { id: 3, lineage: log.lineage, ..Testimony::default() }));
+    needs("lost-member", &mut replaced, &log, Decision::Fence(Loss::Member(3)));
     admission.hear(3, Reply::Member(Testimony { id: 3, your_birth: BIRTH, ..Testimony::default() }));
     needs("lost-member", &mut admission, &log, Decision::Fence(Loss::Member(3)));
 }

@@ -17,6 +17,7 @@ impl World {
             last: position(end(&machine.disk.log)),
             masters: masters.filter(|(_, home)| *home != at).collect(),
             is_only_voter,
+            lineage: None,
             last_id: (is_only_voter && machine.leads()).then_some(latest.last_id.into()),
         }
     }

@@ -5,6 +5,7 @@ use raft_admission::{Ballot, Reply, Settings, Testimony};
 use raft_state::store::MemberKind;
 
 use crate::config::NodeConfig;
+use crate::context::Context;
 use crate::peer::address_book::AddressBook;
 use crate::peer::convert;
 use crate::types::{MemberAddress, Membership, position};
@@ -30,6 +31,10 @@ pub(crate) fn masters(membership: &Membership, own: u64, addresses: &AddressBook
         .collect()
 }
 
+pub(crate) fn lineage(context: &Context) -> Option<u64> {
+    Some(context.reader.snapshot().cluster_metadata().lineage(&context.peers.headers.cluster)?.id.0)
+}
+
 /// The reply in an answer to the member at the address `own`.
 pub(super) fn reply_from_pb(answer: pb::HelloResponse, own: &str, leads: bool) -> Reply<String> {
     if !answer.begun {
@@ -45,6 +50,7 @@ pub(super) fn reply_from_pb(answer: pb::HelloResponse, own: &str, leads: bool) -
         vote: answer.vote.map_or_else(Ballot::default, convert::ballot_from_pb),
         last: position(answer.last.as_ref().map(convert::log_id_from_pb)),
         masters: masters.map(|master| (master.id, master.address)).collect(),
+        lineage: answer.lineage,
         leads,
         your_birth: answer.yours,
         you_stored: convert::position_from_pb(answer.stored, answer.stored_by),

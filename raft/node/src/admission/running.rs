@@ -68,6 +68,7 @@ async fn read_log(context: &Context) -> Option<Log<String>> {
         masters: facts::masters(membership.membership(), context.id(), &context.peers.addresses),
         is_only_voter: membership.voter_ids().eq([context.id()]),
         last_id: context.status.borrow().ready.then_some(last_id),
+        lineage: facts::lineage(context),
     })
 }
 

@@ -98,7 +98,7 @@ pub fn restore(
     written
 }
 
-/// The birth of all data folders of this restore, see `members/join.rs`: their members know each other by it, and not
+/// The birth of all data folders of this restore, see `docs/internals/admission.md`: their members know each other by it, and not
 /// one whose folder was emptied since.
 fn birth(hash: u128, members: &[Member]) -> u64 {
     let ids = members.iter().fold(hash, |mixed, member| mixed.rotate_left(7) ^ u128::from(member.id));

@@ -253,6 +253,7 @@ impl PeerHandlers {
             removed,
             begun: membership.nodes().next().is_some() || self.had_entries || !self.is_first_member,
             has_lost_log: false,
+            lineage: facts::lineage(&self.append.member),
             stored: stored.entries,
             stored_by: Some(convert::ballot_to_pb(stored.leader)),
             vote: Some(convert::vote_to_pb(&metrics.vote)),

@@ -51,11 +51,11 @@ async fn a_first_member_without_a_list_yields_and_keeps_its_data() {
     cluster.start_one(1).await;
     cluster.create_one(1).await;
     cluster.start_one(2).await;
+    cluster.start_one(3).await;
     let (who, why) = wait_for("the fence", || exits.lock().unwrap().first().cloned()).await;
     assert!(who == 1 && why.contains("went back in time"), "{who}: {why}");
 
     cluster.kill(1).await;
-    cluster.start_one(3).await;
     cluster.timings = vec![Timing { founding_delay: TIMEOUT, ..Timing::default() }];
     let again = cluster.start_one(1).await;
     assert!(sees(&again, "kept").await);
