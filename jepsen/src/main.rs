@@ -23,9 +23,11 @@ use jepsen::{lasting, nemeses, planted, program, report, workloads};
 
 /// A full run adds one round under lasting conditions, which takes about a minute, for each ten minutes of faults.
 const SECONDS_PER_LASTING_ROUND: u64 = 600;
+/// A full run adds rounds without writes, of this share of its length. Steady writes hide a master that needs one to recover.
+const QUIET_SHARE: f64 = 0.2;
 
 /// Runs a cluster of real processes under faults, and checks what its clients saw.
-#[derive(Parser)]
+#[derive(Clone, Parser)]
 #[command(name = "chaos")]
 struct Arguments {
     /// How long faults go on, all rounds together.
@@ -62,7 +64,7 @@ struct Arguments {
     /// Shows that planted bugs are found: all, or the one that is named. TRIREME_BIN must name a binary that has them.
     #[arg(long, value_name = "BUG", num_args = 0..=1, default_missing_value = "all")]
     planted: Option<String>,
-    /// Only the workloads and planted bugs of `./x test`.
+    /// Only the workloads, nemeses and planted bugs of CI. Judges safety and outcomes, and no durations.
     #[arg(long, conflicts_with = "workload")]
     sample: bool,
     /// Runs only this many rounds under lasting conditions for each cluster size, with consecutive seeds.
@@ -217,7 +219,6 @@ async fn run(arguments: Arguments, isolated: Result<()>) -> Result<usize> {
         Some(other) => bail!("--masters {other}: 3 or 5"),
     };
     let seed = arguments.seed.unwrap_or_else(|| rand::random::<u32>().into());
-    let length = Duration::from_secs_f64(arguments.minutes * 60.0 / sizes.len() as f64);
     let disks = !arguments.compose
         && Disk::check_support().inspect_err(|why| print(&format!("no simulated disks: {why:#}"))).is_ok();
     if let Some(bug) = &arguments.planted {
@@ -230,12 +231,42 @@ async fn run(arguments: Arguments, isolated: Result<()>) -> Result<usize> {
         ensure!(can_emulate, "--lasting needs network namespaces and FUSE: run it as root");
         return lasting::run(seed, rounds, &sizes, arguments.keep).await;
     }
+    let mut anomalies = run_rounds(&arguments, seed, &sizes, disks, &isolated).await?;
+    if can_emulate && !arguments.sample && arguments.workload.is_empty() && arguments.nemesis.is_empty() {
+        let quiet = Arguments {
+            minutes: arguments.minutes * QUIET_SHARE,
+            workload: vec!["ready".to_owned()],
+            out: arguments.out.join("quiet"),
+            ..arguments.clone()
+        };
+        anomalies += run_rounds(&quiet, seed, &sizes, disks, &isolated).await?;
+        let rounds = round_length(&arguments, &sizes).as_secs().div_ceil(SECONDS_PER_LASTING_ROUND);
+        anomalies += lasting::run(seed, rounds, &sizes, arguments.keep).await?;
+    }
+    Ok(anomalies)
+}
+
+fn round_length(arguments: &Arguments, sizes: &[usize]) -> Duration {
+    Duration::from_secs_f64(arguments.minutes * 60.0 / sizes.len() as f64)
+}
+
+/// Runs a round for each cluster size, and returns the number of anomalies.
+async fn run_rounds(
+    arguments: &Arguments,
+    seed: u64,
+    sizes: &[usize],
+    disks: bool,
+    isolated: &Result<()>,
+) -> Result<usize> {
+    let length = round_length(arguments, sizes);
     let etcd = binary::serves_etcd()?;
     let mut anomalies = 0;
-    for &masters in &sizes {
+    for &masters in sizes {
         print(&format!("seed {seed}, {masters} masters, {:.0} s", length.as_secs_f64()));
-        let site = site(masters, seed, &arguments, &isolated)?;
-        let nemeses = chosen(&arguments.nemesis, nemeses::ALL, nemeses::find)?;
+        let site = site(masters, seed, arguments, isolated)?;
+        let mut usual = nemeses::ALL.to_vec();
+        usual.retain(|nemesis| !arguments.sample || !nemeses::BEYOND_SAMPLE.contains(&nemesis.name));
+        let nemeses = chosen(&arguments.nemesis, &usual, nemeses::find)?;
         let mut workloads = chosen(&arguments.workload, workloads::ALL, workloads::find)?;
         workloads.retain(|workload| !arguments.sample || !workloads::BEYOND_SAMPLE.contains(&workload.name));
         let plan = RoundPlan {
@@ -248,12 +279,13 @@ async fn run(arguments: Arguments, isolated: Result<()>) -> Result<usize> {
             disks,
             environment: Vec::new(),
             keep: arguments.keep,
+            ignores_speed: arguments.sample,
             prints_progress: true,
         };
         let result = runner::run(plan).await?;
         summary(&result);
         let folder = arguments.out.join(format!("{seed}-{masters}"));
-        let again = replay(&arguments, seed, masters);
+        let again = replay(arguments, seed, masters);
         write(&folder, &result, &again).with_context(|| format!("writing {}", folder.display()))?;
         print(&format!("report and histories: {}", folder.display()));
         if let Some(folder) = &result.folder {
@@ -264,10 +296,6 @@ async fn run(arguments: Arguments, isolated: Result<()>) -> Result<usize> {
         }
         ensure!(!result.record.ops.is_empty(), "no client made a call: the round shows nothing");
         anomalies += result.anomalies();
-    }
-    if can_emulate && !arguments.sample && arguments.workload.is_empty() && arguments.nemesis.is_empty() {
-        let rounds = length.as_secs().div_ceil(SECONDS_PER_LASTING_ROUND);
-        anomalies += lasting::run(seed, rounds, &sizes, arguments.keep).await?;
     }
     Ok(anomalies)
 }

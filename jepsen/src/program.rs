@@ -79,6 +79,7 @@ pub async fn run(
         stalls: Arc::default(),
         first_revision: 0,
         seed,
+        ignores_speed: false,
         stop,
     };
     let layers = schedule::draw(seed, SCHEDULE, masters, nemeses).into_iter().map(|steps| schedule::run(&round, steps));

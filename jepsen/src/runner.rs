@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::cluster::{Cluster, Options, Site};
+use crate::cluster::{Cluster, Options, SERVING_LIMIT, Site};
 use crate::common::history::Recorder;
 use crate::common::record::{Replica, RoundRecord};
 use crate::common::result::RoundResult;
@@ -58,6 +58,8 @@ pub struct RoundPlan {
     pub environment: Vec<(String, String)>,
     /// Keeps the cluster's folder.
     pub keep: bool,
+    /// Whether only safety and outcomes are judged, so that no verdict depends on the speed of this machine.
+    pub ignores_speed: bool,
     /// Prints the progress.
     pub prints_progress: bool,
 }
@@ -95,6 +97,7 @@ pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
         stalls,
         first_revision,
         seed: plan.seed,
+        ignores_speed: plan.ignores_speed,
         stop,
     });
     let mut clients = start_clients(&round, &plan);
@@ -104,7 +107,7 @@ pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
     let mut unrecovered = wait_for_recovery(&round).await;
     tokio::time::sleep(CALM_AFTER).await;
     end.send_replace(true);
-    let ended = tokio::time::timeout(ENDING_LIMIT, async {
+    let ended = tokio::time::timeout(round.limit(ENDING_LIMIT), async {
         while let Some(client) = clients.join_next().await {
             client.context("a client panicked")??;
         }
@@ -142,7 +145,8 @@ fn environment(plan: &RoundPlan) -> Vec<(String, String)> {
 /// Creates the workloads' namespace, and returns its revision.
 async fn create_namespace(cluster: &Cluster) -> Result<u64> {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}});
-    let created = cluster.client(0).await?.post("/api/v1/namespaces", &namespace).await?.success()?;
+    let created =
+        cluster.client_within(0, SERVING_LIMIT).await?.post("/api/v1/namespaces", &namespace).await?.success()?;
     Ok(created["metadata"]["resourceVersion"].as_str().context("an object without a version")?.parse()?)
 }
 
@@ -183,12 +187,13 @@ async fn inject_faults(round: &Round, plan: &RoundPlan) -> Result<()> {
 /// Waits until all masters serve and vote. Returns why for each that does not.
 async fn wait_for_recovery(round: &Round) -> Vec<String> {
     let masters = 0..round.cluster.masters();
-    let serving = masters.map(|index| round.cluster.wait_ready(index, RECOVERY_LIMIT));
+    let serving = masters.map(|index| round.cluster.wait_ready(index, round.limit(RECOVERY_LIMIT)));
     let results = futures::future::join_all(serving).await;
     let mut unrecovered: Vec<String> =
         results.into_iter().filter_map(|result| Some(format!("{:#}", result.err()?))).collect();
     if unrecovered.is_empty() {
-        let votes = (0..round.cluster.masters()).map(|index| round.cluster.wait_voter(index, RECOVERY_LIMIT));
+        let votes =
+            (0..round.cluster.masters()).map(|index| round.cluster.wait_voter(index, round.limit(RECOVERY_LIMIT)));
         let votes = futures::future::join_all(votes).await;
         let without = votes.iter().enumerate().filter(|(_, votes)| !**votes);
         unrecovered.extend(without.map(|(index, _)| format!("{} does not vote", cluster::name(index))));
@@ -210,11 +215,17 @@ async fn list_replicas(round: &Round) -> Result<Vec<Replica>> {
     let mut replicas = Vec::new();
     for resource in RESOURCES {
         // A linearizable read returns the revision; the other masters wait until they have reached it.
-        let list = round.cluster.client(0).await?.get(&format!("{resource}?limit=1")).await?.success()?;
+        let list = round
+            .cluster
+            .client_within(0, SERVING_LIMIT)
+            .await?
+            .get(&format!("{resource}?limit=1"))
+            .await?
+            .success()?;
         let revision = list["metadata"]["resourceVersion"].as_str().context("a list without a revision")?;
         let at: u64 = revision.parse()?;
         for master in 0..round.cluster.masters() {
-            let client = round.cluster.client(master).await?;
+            let client = round.cluster.client_within(master, SERVING_LIMIT).await?;
             let path = format!("{resource}?resourceVersion={at}&resourceVersionMatch=Exact");
             let reply = client.get(&path).await?;
             let objects = reply.success()?["items"].as_array().map_or(0, Vec::len);
@@ -231,6 +242,7 @@ fn record(round: &Round, length: Duration, unrecovered: Vec<String>, replicas: V
     RoundRecord {
         masters: round.cluster.masters(),
         length,
+        ignores_speed: round.ignores_speed,
         ops: round.recorder.ops(),
         samples: round.samples.all(),
         faults: round.faults.all(),

@@ -85,9 +85,9 @@ pub async fn run(round: &Round, steps: Vec<Step>) -> Result<()> {
         round.pause(step.length).await;
         step.fault.end(round).await.with_context(|| format!("nemesis {name} ends"))?;
         round.faults.end(number, round.recorder.now());
-        let recovered = affected.iter().map(|index| round.cluster.wait_ready(*index, RECOVERY_LIMIT));
+        let recovered = affected.iter().map(|index| round.cluster.wait_ready(*index, round.limit(RECOVERY_LIMIT)));
         if futures::future::join_all(recovered).await.iter().all(Result::is_ok)
-            && step.fault.recovered(round, RECOVERY_LIMIT).await
+            && step.fault.recovered(round, round.limit(RECOVERY_LIMIT)).await
         {
             round.faults.recover(number, round.recorder.now());
         }

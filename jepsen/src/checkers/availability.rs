@@ -31,6 +31,9 @@ struct Window {
 
 fn check(record: &RoundRecord) -> CheckResult {
     let mut result = CheckResult::default();
+    if record.ignores_speed {
+        return result;
+    }
     let mut longest = Duration::ZERO;
     let mut watched = Duration::ZERO;
     let mut requests = 0;
@@ -158,6 +161,16 @@ mod tests {
         assert_eq!(anomalies(&[(1100, 1200, false), (1300, 1400, true)], 1), 0, "it failed for a moment");
         assert_eq!(anomalies(&[(1100, 1200, false), (2300, 2400, true)], 1), 1, "it failed for too long");
         assert_eq!(anomalies(&[(1100, 2900, false)], 0), 0, "the master itself was out");
+    }
+
+    #[test]
+    fn no_wait_is_an_anomaly_where_speed_is_ignored() {
+        for (ignores_speed, expected) in [(false, 1), (true, 0)] {
+            let samples = vec![write((1000, 9000, true))];
+            let record =
+                RoundRecord { masters: 3, length: ms(10_000), samples, ignores_speed, ..RoundRecord::default() };
+            assert_eq!(check(&record).anomalies.len(), expected);
+        }
     }
 
     #[test]

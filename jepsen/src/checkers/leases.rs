@@ -1,4 +1,4 @@
-//! Leases: none expires before its time to live has passed since its last renewal.
+//! Leases: none expires before its time to live has passed since the answer to its last renewal.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,6 +11,9 @@ use crate::common::record::RoundRecord;
 pub static CHECKER: Checker =
     Checker { name: "leases", text: "no lease ends before its time, counted from its last renewal", check };
 
+/// What a lease may lack by the clock of its holder: the way of the answer through a busy master and a busy client.
+const ANSWER_DELAY: Duration = Duration::from_millis(300);
+
 fn check(record: &RoundRecord) -> CheckResult {
     let mut keys: BTreeMap<&str, Vec<&Op>> = BTreeMap::new();
     for op in record.of("lease") {
@@ -18,7 +21,7 @@ fn check(record: &RoundRecord) -> CheckResult {
     }
     let mut result = CheckResult::default();
     for ops in keys.values() {
-        check_lease(ops, &mut result);
+        check_lease(record, ops, &mut result);
     }
     if !keys.is_empty() {
         result.checked = format!("{} leases", keys.len());
@@ -27,7 +30,7 @@ fn check(record: &RoundRecord) -> CheckResult {
 }
 
 /// Looks for reads that miss the lease's key, although the lease was granted or renewed less than its time to live before.
-fn check_lease(ops: &[&Op], result: &mut CheckResult) {
+fn check_lease(record: &RoundRecord, ops: &[&Op], result: &mut CheckResult) {
     let Some(put) = ops.iter().find(|op| op.f == "put" && op.result().is_some()) else { return };
     let Some(put_at) = put.completed else { return };
     let revoked = ops.iter().filter(|op| op.f == "revoke" && !op.failed()).map(|op| op.invoked).min();
@@ -38,13 +41,12 @@ fn check_lease(ops: &[&Op], result: &mut CheckResult) {
         if there || revoked.is_some_and(|at| at < ended) {
             continue;
         }
-        // The master counted from when it had the request, which is not before it was sent.
-        let alive = ops.iter().filter(|op| ["grant", "renew"].contains(&op.f) && op.result().is_some()).find(|op| {
-            let ttl = Duration::from_secs(op.input.as_u64().unwrap_or(0));
-            op.completed.is_some_and(|at| at < read.invoked) && ended < op.invoked + ttl
-        });
+        let alive = ops
+            .iter()
+            .filter(|op| ["grant", "renew"].contains(&op.f) && op.result().is_some())
+            .find(|op| op.completed.is_some_and(|at| at < read.invoked) && ended < promised_until(record, op));
         if let Some(renewal) = alive {
-            let left = renewal.invoked + Duration::from_secs(renewal.input.as_u64().unwrap_or(0)) - ended;
+            let left = promised_until(record, renewal) - ended;
             result.add(
                 format!("{} was gone {left:.1?} before its time", read.key),
                 vec![(*renewal).clone(), (*read).clone()],
@@ -53,11 +55,31 @@ fn check_lease(ops: &[&Op], result: &mut CheckResult) {
     }
 }
 
+/// Until when a grant or a renewal keeps a lease alive. A renewal counts from its answer, unless that may have been delayed on its
+/// way: by a fault of its master or by this machine. No master counts from before the request.
+fn promised_until(record: &RoundRecord, op: &Op) -> Duration {
+    let seconds = |ttl: &serde_json::Value| Duration::from_secs(ttl.as_u64().unwrap_or(0));
+    let from_request = op.invoked + seconds(&op.input);
+    let (Some(answered), Some(ttl)) = (op.completed, op.result()) else { return from_request };
+
+    let was_down = record.faults.iter().any(|fault| {
+        fault.impact.down.contains(&op.master)
+            && fault.begun <= answered
+            && fault.ended.is_none_or(|at| at >= op.invoked)
+    });
+    if record.ignores_speed || op.f != "renew" || was_down {
+        return from_request;
+    }
+    let delay = ANSWER_DELAY + record.stalls.within(op.invoked, answered);
+    from_request.max((answered + seconds(ttl)).saturating_sub(delay))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::common::faults::{Impact, InjectedFault};
     use crate::common::history::End;
 
     #[test]
@@ -85,5 +107,29 @@ mod tests {
         };
         row(2500, 1);
         row(3000, 0);
+    }
+
+    #[test]
+    fn a_renewal_counts_from_its_answer() {
+        let second = Duration::from_secs(1);
+        let until = |master: usize, ignores_speed: bool| {
+            let impact = Impact::down("pause m2".to_owned(), [1].into());
+            let faults = vec![InjectedFault { nemesis: "pause", impact, begun: second, ended: None, recovered: None }];
+            let renewal = Op {
+                process: 0,
+                workload: "lease",
+                f: "renew",
+                key: "k".to_owned(),
+                input: json!(5),
+                master,
+                invoked: second,
+                completed: Some(second * 3),
+                end: End::Ok(json!(5)),
+            };
+            promised_until(&RoundRecord { faults, ignores_speed, ..RoundRecord::default() }, &renewal)
+        };
+        assert_eq!(until(0, false), second * 8 - ANSWER_DELAY);
+        assert_eq!(until(1, false), second * 6, "the pause may have delayed the answer");
+        assert_eq!(until(0, true), second * 6, "this machine may have");
     }
 }

@@ -6,6 +6,7 @@ mod backups;
 mod bank;
 mod counters;
 mod deployments;
+mod expectations;
 mod history;
 mod leases;
 pub mod linearizable;
@@ -13,6 +14,7 @@ mod locks;
 mod nodes;
 mod orders;
 mod quotas;
+mod readiness;
 mod replicas;
 mod restores;
 mod revisions;
@@ -46,5 +48,7 @@ pub static ALL: &[&Checker] = &[
     &restores::CHECKER,
     &orders::CHECKER,
     &availability::CHECKER,
+    &readiness::CHECKER,
+    &expectations::CHECKER,
     &alive::CHECKER,
 ];

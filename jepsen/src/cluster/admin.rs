@@ -147,6 +147,12 @@ impl Cluster {
         Ok(())
     }
 
+    /// Waits until all first masters serve as voters; false when they do not within `limit`.
+    pub async fn wait_all_voters(&self, limit: Duration) -> bool {
+        let votes = (0..self.masters).map(|index| self.wait_voter(index, limit));
+        futures::future::join_all(votes).await.into_iter().all(|votes| votes)
+    }
+
     /// Waits until a master serves as a voter; false when it does not within `limit`.
     pub async fn wait_voter(&self, index: usize, limit: Duration) -> bool {
         let begun = Instant::now();

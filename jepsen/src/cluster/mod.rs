@@ -30,6 +30,8 @@ pub use site::{Containers, Loopback, Site, name};
 
 /// How long a master may take from its start until it serves.
 pub const SERVING_LIMIT: Duration = Duration::from_secs(30);
+/// The same for the first start, which is not under test: only a cluster that hangs takes this long.
+const FOUNDING_LIMIT: Duration = Duration::from_secs(180);
 /// More syncs than a first start makes one after the other, mostly to create its databases.
 const SYNCS_OF_A_START: u32 = 100;
 /// How long a master may take from SIGTERM until it exits: longer than transferring leadership and draining take.
@@ -132,11 +134,11 @@ impl Cluster {
             cluster.launch(index)?;
         }
         for index in 0..masters {
-            cluster.wait_ready(index, SERVING_LIMIT + SYNCS_OF_A_START * sync_delay).await?;
+            cluster.wait_ready(index, FOUNDING_LIMIT + SYNCS_OF_A_START * sync_delay).await?;
         }
         // Two of five containers join the others, and are learners first.
         for index in 0..masters {
-            ensure!(cluster.wait_voter(index, SERVING_LIMIT).await, "{} is no voter", name(index));
+            ensure!(cluster.wait_voter(index, FOUNDING_LIMIT).await, "{} is no voter", name(index));
         }
         // The compose cluster has nodes of its own.
         if nodes > 0 && cluster.site.containers().is_none() {
@@ -372,8 +374,16 @@ impl Cluster {
     /// # Errors
     /// When it does not answer.
     pub async fn client(&self, index: usize) -> Result<Client> {
+        self.client_within(index, STATUS_LIMIT).await
+    }
+
+    /// The same with another limit.
+    ///
+    /// # Errors
+    /// When it does not answer.
+    pub async fn client_within(&self, index: usize, limit: Duration) -> Result<Client> {
         let connecting = Client::connect(self.site.api(index), &self.credentials);
-        tokio::time::timeout(STATUS_LIMIT, connecting).await.context("connecting")?
+        tokio::time::timeout(limit, connecting).await.context("connecting")?
     }
 
     /// The status of a master, as it reports it.

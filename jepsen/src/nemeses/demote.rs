@@ -51,11 +51,7 @@ impl Fault for Demote {
     }
 
     fn recovered<'a>(&'a self, round: &'a Round, limit: Duration) -> BoxFuture<'a, bool> {
-        async move {
-            let votes = (0..round.cluster.masters()).map(|index| round.cluster.wait_voter(index, limit));
-            futures::future::join_all(votes).await.into_iter().all(|votes| votes)
-        }
-        .boxed()
+        round.cluster.wait_all_voters(limit).boxed()
     }
 }
 
@@ -71,6 +67,6 @@ async fn run_command(round: &Round, command: &'static str, member: usize) {
         master: member,
     };
     let ticket = round.recorder.invoke(call);
-    let done = round.cluster.run_command(&[command, &cluster::name(member)], COMMAND_LIMIT).await;
+    let done = round.cluster.run_command(&[command, &cluster::name(member)], round.limit(COMMAND_LIMIT)).await;
     round.recorder.complete(ticket, done.map_or_else(|why| End::Info(format!("{why:#}")), End::Ok));
 }

@@ -81,6 +81,16 @@ pub static FULL: Nemesis = Nemesis {
     draw: |random, masters| disk(Target::draw(random, masters, false), DiskFault::Full, random),
 };
 
+/// Disks report no free space while writes still succeed, so their masters keep running.
+pub static NEARLY_FULL: Nemesis = Nemesis {
+    name: "nearly-full",
+    text: "the disks of one or a minority have used up their reserve, for longer than a master may stay ready without serving",
+    layer: Layer::Process,
+    requires: Requirement::Disk,
+    lasts_ms: (16_000, 22_000),
+    draw: |random, masters| disk(Target::draw(random, masters, false), DiskFault::NearlyFull, random),
+};
+
 /// A bit flips.
 pub static BIT: Nemesis = Nemesis {
     name: "bit-flip",
@@ -101,6 +111,7 @@ enum DiskFault {
     Power { kept_percent: u32 },
     Slow { delay: Duration },
     Full,
+    NearlyFull,
     Bit,
 }
 
@@ -134,6 +145,7 @@ impl Fault for FaultyDisks {
                 DiskFault::Power { .. } => format!("power of {names}, torn"),
                 DiskFault::Slow { delay } => format!("syncs of {names} {delay:?} late"),
                 DiskFault::Full => format!("disk of {names} full"),
+                DiskFault::NearlyFull => format!("disk of {names} nearly full"),
                 DiskFault::Bit => format!("a bit of {names}"),
             };
             let mut impact = Impact::down(text, self.masters.clone());
@@ -144,7 +156,7 @@ impl Fault for FaultyDisks {
                     || self.masters.len() * 2 > round.cluster.masters();
             }
             // A master exits rather than go on with a disk that does not work.
-            if !matches!(self.kind, DiskFault::Power { .. }) {
+            if !matches!(self.kind, DiskFault::Power { .. } | DiskFault::NearlyFull) {
                 impact.may_exit = self.masters.clone();
             }
             impact
@@ -160,6 +172,7 @@ impl Fault for FaultyDisks {
                     DiskFault::Power { .. } | DiskFault::Bit => round.cluster.kill(index)?,
                     DiskFault::Slow { delay } => disk.set_sync_delay(delay),
                     DiskFault::Full => disk.set_full(true),
+                    DiskFault::NearlyFull => disk.set_nearly_full(true),
                 }
             }
             // All masters are killed before the first disk loses data, as when they share a power supply.
@@ -181,6 +194,7 @@ impl Fault for FaultyDisks {
                     DiskFault::Power { .. } => round.cluster.launch(index)?,
                     DiskFault::Slow { .. } => disk.set_sync_delay(Duration::ZERO),
                     DiskFault::Full => disk.set_full(false),
+                    DiskFault::NearlyFull => disk.set_nearly_full(false),
                     DiskFault::Bit => {
                         let flipped = disk.flip_bit(&mut self.random, ENDINGS);
                         start_damaged(round, index, flipped.as_ref()).await?;

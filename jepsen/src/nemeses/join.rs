@@ -14,9 +14,13 @@ use crate::common::history::{Call, End};
 use crate::round::Round;
 
 /// How long a command may take, and the new master until it serves.
-const COMMAND_LIMIT: Duration = Duration::from_secs(15);
+pub(super) const COMMAND_LIMIT: Duration = Duration::from_secs(15);
 /// How long a removed master may take until it exits: it drains its clients first.
 const EXIT_LIMIT: Duration = Duration::from_secs(20);
+/// How often a command is tried that must succeed for the round to go on. So many outlast any network fault.
+pub(super) const ATTEMPTS: usize = 5;
+/// The pause after a refusal, which comes at once.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// The nemesis.
 pub static NEMESIS: Nemesis = Nemesis {
@@ -49,20 +53,32 @@ impl Fault for Join {
     }
 }
 
-async fn join(round: &Round) -> Result<Value> {
+/// Starts the further master, and waits until it serves.
+pub(super) async fn join(round: &Round) -> Result<Value> {
     let further = round.cluster.further_master();
-    round.cluster.join(COMMAND_LIMIT).await?;
-    round.cluster.wait_ready(further, COMMAND_LIMIT).await?;
+    round.cluster.join(round.limit(COMMAND_LIMIT)).await?;
+    round.cluster.wait_ready(further, round.limit(COMMAND_LIMIT)).await?;
     Ok(json!("serves"))
 }
 
 async fn remove(round: &Round) -> Result<Value> {
     let further = round.cluster.further_master();
-    let removed = round.cluster.run_command(&["remove", &cluster::name(further)], COMMAND_LIMIT).await?;
-    if round.cluster.wait_exited(further, EXIT_LIMIT).await {
+    let removed = round.cluster.run_command(&["remove", &cluster::name(further)], round.limit(COMMAND_LIMIT)).await?;
+    if round.cluster.wait_exited(further, round.limit(EXIT_LIMIT)).await {
         return Ok(removed);
     }
     anyhow::bail!("it was removed, and does not exit")
+}
+
+/// Removes the further master, which may vote or may never have joined, and ends its process.
+pub(super) async fn dismiss(round: &Round) -> Result<()> {
+    for _ in 0..ATTEMPTS {
+        if remove(round).await.is_ok() {
+            break;
+        }
+        round.pause(RETRY_AFTER).await;
+    }
+    round.cluster.kill(round.cluster.further_master())
 }
 
 /// Records the result of a command. It may fail: a network fault may keep it from every leader.

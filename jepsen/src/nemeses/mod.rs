@@ -3,6 +3,7 @@
 mod backup;
 mod clocks;
 mod compaction;
+mod data_loss;
 mod demote;
 mod disks;
 mod install;
@@ -12,13 +13,12 @@ pub mod nemesis;
 mod packets;
 mod partitions;
 mod pause;
+mod replace;
 mod restart;
-mod rollback;
 mod rolling;
 mod target;
 mod unplug;
 mod upgrade;
-mod wipe;
 
 use nemesis::Nemesis;
 
@@ -26,6 +26,7 @@ use nemesis::Nemesis;
 pub static ALL: &[&Nemesis] = &[
     &kill::NEMESIS,
     &pause::NEMESIS,
+    &pause::FOLLOWERS,
     &install::NEMESIS,
     &restart::NEMESIS,
     &rolling::NEMESIS,
@@ -35,6 +36,7 @@ pub static ALL: &[&Nemesis] = &[
     &disks::SLOW,
     &disks::STUCK,
     &disks::FULL,
+    &disks::NEARLY_FULL,
     &disks::BIT,
     &partitions::HALVES,
     &partitions::BRIDGE,
@@ -47,13 +49,19 @@ pub static ALL: &[&Nemesis] = &[
     &unplug::NEMESIS,
     &clocks::JUMP,
     &clocks::DRIFT,
-    &wipe::NEMESIS,
-    &rollback::NEMESIS,
+    &data_loss::wipe::NEMESIS,
+    &data_loss::rollback::NEMESIS,
+    &data_loss::mixed::NEMESIS,
+    &data_loss::unmounted::NEMESIS,
+    &replace::NEMESIS,
     &join::NEMESIS,
     &demote::NEMESIS,
     &compaction::NEMESIS,
     &backup::NEMESIS,
 ];
+
+/// The nemeses that `--sample` leaves out: each would fill half of its round, or is there for a check of durations.
+pub const BEYOND_SAMPLE: [&str; 5] = ["disk-loss", "nearly-full", "pause-followers", "replace", "unmounted"];
 
 /// Finds a nemesis by its name.
 pub fn find(name: &str) -> Option<&'static Nemesis> {

@@ -21,6 +21,16 @@ pub static NEMESIS: Nemesis = Nemesis {
     draw: |random, masters| Box::new(Pause { target: Target::draw(random, masters, true), masters: BTreeSet::new() }),
 };
 
+/// The leader's commits and confirmations are late, and it mostly stays the leader.
+pub static FOLLOWERS: Nemesis = Nemesis {
+    name: "pause-followers",
+    text: "SIGSTOP to all but the leader, then SIGCONT",
+    layer: Layer::Process,
+    requires: Requirement::Nothing,
+    lasts_ms: (1000, 2500),
+    draw: |_, _| Box::new(Pause { target: Target::Followers, masters: BTreeSet::new() }),
+};
+
 struct Pause {
     target: Target,
     masters: BTreeSet<usize>,

@@ -39,7 +39,7 @@ impl Fault for Restart {
     fn begin<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Result<()>> {
         async {
             for index in &self.masters {
-                round.cluster.stop(*index, STOP_LIMIT).await?;
+                round.cluster.stop(*index, round.limit(STOP_LIMIT)).await?;
             }
             Ok(())
         }

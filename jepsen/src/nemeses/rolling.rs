@@ -31,7 +31,7 @@ async fn restart(round: &Round, index: usize) -> Result<bool> {
     let masters = [index].into();
     let impact = Impact::down(format!("restart {} of all", names(&masters)), masters);
     let number = round.faults.begin(NAME, impact, round.recorder.now());
-    round.cluster.stop(index, STOP_LIMIT).await?;
+    round.cluster.stop(index, round.limit(STOP_LIMIT)).await?;
     round.cluster.launch(index)?;
     round.faults.end(number, round.recorder.now());
     let serves = round.cluster.wait_ready(index, SERVING_LIMIT).await.is_ok();

@@ -21,6 +21,8 @@ pub enum Target {
         /// The master that is hit when none leads.
         otherwise: usize,
     },
+    /// All but the leader.
+    Followers,
     /// These masters.
     Masters(BTreeSet<usize>),
 }
@@ -55,6 +57,10 @@ impl Target {
                 let leader = round.cluster.leader(Duration::from_millis(500)).await;
                 [leader.unwrap_or(*otherwise)].into()
             }
+            Self::Followers => {
+                let leader = round.cluster.leader(Duration::from_millis(500)).await.unwrap_or(0);
+                (0..round.cluster.masters()).filter(|index| *index != leader).collect()
+            }
             Self::Masters(masters) => masters.clone(),
         }
     }
@@ -62,12 +68,7 @@ impl Target {
     /// The same for a fault that deletes a master's data: none, unless all masters vote. No majority of three survives the loss
     /// of two masters' data.
     pub async fn resolve_if_all_vote(&self, round: &Round) -> BTreeSet<usize> {
-        let votes = (0..round.cluster.masters()).map(|index| round.cluster.wait_voter(index, ALL_VOTE_LIMIT));
-        if futures::future::join_all(votes).await.into_iter().all(|votes| votes) {
-            self.resolve(round).await
-        } else {
-            BTreeSet::new()
-        }
+        if round.cluster.wait_all_voters(ALL_VOTE_LIMIT).await { self.resolve(round).await } else { BTreeSet::new() }
     }
 }
 

@@ -29,7 +29,7 @@ struct Upgrade {
 }
 
 async fn replace(round: &Round, index: usize, build: &Build) -> Result<()> {
-    round.cluster.stop(index, STOP_LIMIT).await?;
+    round.cluster.stop(index, round.limit(STOP_LIMIT)).await?;
     round.cluster.launch_as(index, build)
 }
 

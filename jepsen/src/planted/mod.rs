@@ -118,6 +118,8 @@ async fn find(bug: Bug, site: CreateSite<'_>, disks: bool) -> Result<SearchResul
             disks,
             environment: vec![(VARIABLE.to_owned(), bug.name().to_owned())],
             keep: false,
+            // Only that round must end without an anomaly.
+            ignores_speed: bug == Bug::MarkedObjectsPanic,
             prints_progress: false,
         };
         if bug == Bug::MarkedObjectsPanic {

@@ -80,14 +80,14 @@ async fn await_signs(round: Arc<Round>) -> Result<()> {
         if missing.is_empty() {
             break;
         }
-        ensure!(begun.elapsed() < LIMIT, "not seen: {}", missing.join(", "));
+        ensure!(begun.elapsed() < round.limit(LIMIT), "not seen: {}", missing.join(", "));
         tokio::time::sleep(PAUSE).await;
     }
     // The node lives, and lets go of the pod that it panics on.
     let (client, pod) = (round.cluster.client(0).await?, collection("api/v1", "pods/panic-in-pod"));
     client.delete(&pod).await?.ok()?;
     while client.get(&pod).await?.status != 404 {
-        ensure!(begun.elapsed() < 2 * LIMIT, "the pod that its node panics on is not removed");
+        ensure!(begun.elapsed() < 2 * round.limit(LIMIT), "the pod that its node panics on is not removed");
         tokio::time::sleep(PAUSE).await;
     }
     Ok(())

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
+use serde_json::Value;
 use tokio::sync::watch;
 
 use crate::cluster::Cluster;
 use crate::common::faults::FaultLog;
-use crate::common::history::Recorder;
+use crate::common::history::{Call, End, Recorder};
 use crate::common::random::seeded;
 use crate::common::samples::Samples;
 use crate::common::stalls::StallRecorder;
@@ -20,6 +21,9 @@ use crate::common::timeline::Timeline;
 
 /// The namespace that workloads use.
 pub const NAMESPACE: &str = "chaos";
+
+/// Where speed is not judged, limits are this many times as long: minutes, which only a hang reaches.
+const PATIENCE: u32 = 10;
 
 /// A running round.
 pub struct Round {
@@ -41,6 +45,8 @@ pub struct Round {
     pub first_revision: u64,
     /// The seed of all random numbers.
     pub seed: u64,
+    /// Whether only safety and outcomes are judged, so that no verdict depends on the speed of this machine.
+    pub ignores_speed: bool,
     /// Becomes true when clients have to end.
     pub stop: watch::Receiver<bool>,
 }
@@ -49,6 +55,21 @@ impl Round {
     /// The random numbers of one client: the same for the same seed and name.
     pub fn random(&self, name: &str) -> StdRng {
         seeded(self.seed, name)
+    }
+
+    /// How long to wait for an outcome that is due within `limit`.
+    pub fn limit(&self, limit: Duration) -> Duration {
+        if self.ignores_speed { limit * PATIENCE } else { limit }
+    }
+
+    /// Records whether a property holds that a nemesis checks during its fault.
+    pub async fn expect(&self, property: &'static str, check: impl Future<Output = anyhow::Result<()>>) {
+        let process = self.recorder.process();
+        let call =
+            Call { process, workload: "expectations", f: property, key: String::new(), input: Value::Null, master: 0 };
+        let ticket = self.recorder.invoke(call);
+        let end = check.await.map_or_else(|why| End::Fail(format!("{why:#}")), |()| End::Ok(Value::Null));
+        self.recorder.complete(ticket, end);
     }
 
     /// Whether clients have to end.

@@ -153,6 +153,7 @@ impl Driver {
     /// Waits for the last convergence, which must come.
     async fn settle(&mut self, size: u64) {
         let ticket = self.round.recorder.invoke(self.call("settle", json!(size), 0));
+        let limit = self.round.limit(CONVERGENCE_LIMIT);
         let settling = async {
             loop {
                 if let Some(revision) = self.converged(size).await {
@@ -161,9 +162,9 @@ impl Driver {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         };
-        let end = match tokio::time::timeout(CONVERGENCE_LIMIT, settling).await {
+        let end = match tokio::time::timeout(limit, settling).await {
             Ok(revision) => End::Ok(json!({"revision": revision})),
-            Err(_) => End::Fail(format!("it has not converged {CONVERGENCE_LIMIT:?} after the end")),
+            Err(_) => End::Fail(format!("it has not converged {limit:?} after the end")),
         };
         self.round.recorder.complete(ticket, end);
     }

@@ -14,6 +14,7 @@ mod object_client;
 mod objects;
 pub mod quota;
 mod rbac;
+mod ready;
 mod register;
 mod restore;
 mod set;
@@ -45,10 +46,11 @@ pub static ALL: &[&Workload] = &[
     &restore::WORKLOAD,
     &history::WORKLOAD,
     &undo::WORKLOAD,
+    &ready::WORKLOAD,
 ];
 
 /// The workloads that `--sample` leaves out, with their planted bugs.
-pub const BEYOND_SAMPLE: [&str; 4] = ["counter", "history", "restore", "undo"];
+pub const BEYOND_SAMPLE: [&str; 5] = ["counter", "history", "ready", "restore", "undo"];
 
 /// Finds a workload by its name.
 pub fn find(name: &str) -> Option<&'static Workload> {

@@ -121,7 +121,7 @@ async fn finish(round: Arc<Round>, number: usize) -> anyhow::Result<()> {
     let mut revisions: Vec<u64> = changes.filter_map(|op| op.result()?["revision"].as_u64()).collect();
     revisions.sort_unstable();
     let Some(until) = revisions.last().copied() else { return Ok(()) };
-    let patience = Duration::from_secs(10);
+    let patience = round.limit(Duration::from_secs(10));
     let mut session = Session::new(round.clone());
     let mut first = 0;
     while let Some(from) = revisions.get(first).copied() {

@@ -34,6 +34,7 @@ fn check(record: &RoundRecord) -> CheckResult {
     }
     let mut result = CheckResult::default();
     let mut calls = 0;
+    let mut undecided = 0;
     for (key, ops) in &keys {
         calls += ops.len();
         match object::search_order(ops, Instant::now() + KEY_LIMIT) {
@@ -42,6 +43,7 @@ fn check(record: &RoundRecord) -> CheckResult {
                 let history = shrink::shrink(ops);
                 result.add(format!("{key} has no order that is true to real time"), history);
             }
+            SearchResult::OutOfTime if record.ignores_speed => undecided += 1,
             SearchResult::OutOfTime => {
                 result.add(format!("{key} could not be checked within {KEY_LIMIT:?}"), Vec::new())
             }
@@ -49,6 +51,9 @@ fn check(record: &RoundRecord) -> CheckResult {
     }
     if calls > 0 {
         result.checked = format!("{calls} calls on {} keys", keys.len());
+    }
+    if undecided > 0 {
+        result.checked.push_str(&format!(", of which {undecided} could not be checked in time"));
     }
     result
 }

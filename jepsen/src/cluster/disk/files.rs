@@ -79,12 +79,14 @@ pub(super) struct Files {
     removals: u32,
     /// The disk is full: no file can grow, and none can be created.
     pub(super) full: bool,
+    /// The disk reports no free space, and accepts writes all the same.
+    pub(super) nearly_full: bool,
 }
 
 impl Default for Files {
     fn default() -> Self {
         let root = Inode { body: Body::Folder(Folder::default()), mode: 0o755, opened: 0 };
-        Self { inodes: [(ROOT, root)].into(), next: ROOT + 1, removals: 0, full: false }
+        Self { inodes: [(ROOT, root)].into(), next: ROOT + 1, removals: 0, full: false, nearly_full: false }
     }
 }
 

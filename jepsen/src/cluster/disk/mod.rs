@@ -72,6 +72,11 @@ impl Disk {
         self.state.files.lock().full = full;
     }
 
+    /// Sets whether the disk reports no free space, while writes succeed.
+    pub fn set_nearly_full(&self, nearly_full: bool) {
+        self.state.files.lock().nearly_full = nearly_full;
+    }
+
     /// Flips a bit in a file whose name has one of these endings. No process may use the disk.
     pub fn flip_bit(&self, random: &mut StdRng, endings: &[&str]) -> Option<FlippedBit> {
         let mut files = self.state.files.lock();

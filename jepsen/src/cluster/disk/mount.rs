@@ -317,7 +317,8 @@ impl Filesystem for Mount {
     }
 
     fn statfs(&self, _: &Request, _ino: INodeNo, reply: ReplyStatfs) {
-        let free = if self.0.files.lock().full { 0 } else { 1 << 20 };
+        let files = self.0.files.lock();
+        let free = if files.full || files.nearly_full { 0 } else { 1 << 20 };
         reply.statfs(1 << 20, free, free, 1 << 20, 1 << 20, BLOCK, 255, BLOCK);
     }
 }

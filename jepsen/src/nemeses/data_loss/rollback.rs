@@ -3,17 +3,17 @@
 //! one.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use super::nemesis::{Fault, Layer, Nemesis, Requirement};
-use super::target::{Target, names};
+use super::directory::{copy, replace};
 use crate::common::faults::Impact;
+use crate::nemeses::nemesis::{Fault, Layer, Nemesis, Requirement};
+use crate::nemeses::target::{Target, names};
 use crate::round::Round;
 
 /// The nemesis.
@@ -36,27 +36,9 @@ fn copy_of(data: &Path) -> PathBuf {
     data.with_extension("before")
 }
 
-/// Copies a folder durably: a restored disk loses nothing of it when the power fails later.
-fn copy(from: &Path, to: &Path) -> Result<()> {
-    fs::create_dir_all(to)?;
-    for entry in fs::read_dir(from)? {
-        let (path, target) = (entry?.path(), to.to_owned());
-        let target = target.join(path.file_name().unwrap_or_default());
-        if path.is_dir() {
-            copy(&path, &target)?;
-        } else {
-            fs::copy(&path, &target).with_context(|| format!("copying {}", path.display()))?;
-            File::open(&target)?.sync_all()?;
-        }
-    }
-    Ok(File::open(to)?.sync_all()?)
-}
-
 /// Puts the copy of a data folder in its place.
 fn restore(data: &Path) -> Result<()> {
-    fs::remove_dir_all(data).with_context(|| format!("deleting {}", data.display()))?;
-    fs::rename(copy_of(data), data)?;
-    Ok(File::open(data.join(".."))?.sync_all()?)
+    replace(&copy_of(data), data)
 }
 
 impl Fault for Rollback {
@@ -105,6 +87,8 @@ impl Fault for Rollback {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::cluster::disk::Disk;
     use crate::common::random::seeded;

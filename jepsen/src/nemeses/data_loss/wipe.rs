@@ -8,9 +8,9 @@ use anyhow::Result;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use super::nemesis::{Fault, Layer, Nemesis, Requirement};
-use super::target::{Target, names};
 use crate::common::faults::Impact;
+use crate::nemeses::nemesis::{Fault, Layer, Nemesis, Requirement};
+use crate::nemeses::target::{Target, names};
 use crate::round::Round;
 
 /// The nemesis.

@@ -1,0 +1,23 @@
+//! Expectations: what a nemesis checks while its fault lasts.
+
+use crate::common::checker::{CheckResult, Checker};
+use crate::common::history::End;
+use crate::common::record::RoundRecord;
+
+/// The checker.
+pub static CHECKER: Checker = Checker {
+    name: "expectations",
+    text: "empty masters found no second cluster, and a bare majority serves after a replacement",
+    check,
+};
+
+fn check(record: &RoundRecord) -> CheckResult {
+    let mut result = CheckResult::default();
+    for (before, op) in record.of("expectations").enumerate() {
+        if let End::Fail(why) = &op.end {
+            result.add(format!("{}, at {:.3} s: {why}", op.f, op.invoked.as_secs_f64()), Vec::new());
+        }
+        result.checked = format!("{} faults", before + 1);
+    }
+    result
+}

@@ -1,0 +1,7 @@
+//! Nemeses that take data from masters' disks.
+
+mod directory;
+pub(super) mod mixed;
+pub(super) mod rollback;
+pub(super) mod unmounted;
+pub(super) mod wipe;
