@@ -14,9 +14,11 @@ use server_etcd::metrics::MetricsPage;
 use server_etcd::{Code, EtcdApi, LocalMember, Membership, Settings, Status, VoterHealth};
 use tokio::sync::watch;
 use trireme_etcd_port::{Audience, EtcdPort};
+pub use trireme_operations::monitoring::memory_limit_bytes;
 use trireme_operations::monitoring::report_memory_limit;
 use trireme_process::{shutdown, systemd, units};
 
+pub use crate::args::budget_bytes;
 use crate::exit::{self, ExitReason};
 use crate::readiness;
 use crate::tasks::Tasks;

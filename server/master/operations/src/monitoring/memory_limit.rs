@@ -13,12 +13,16 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 /// Keeps the limit in the member's metrics current, from where it is reported to the leader.
 pub async fn report_memory_limit(metrics: Arc<Metrics>) {
     loop {
-        let limit = limit_bytes(|path| std::fs::read_to_string(path).unwrap_or_default());
-        if let Some(bytes) = limit {
+        if let Some(bytes) = memory_limit_bytes() {
             metrics.memory_limit_bytes.store(bytes, Ordering::Relaxed);
         }
         tokio::time::sleep(READ_EVERY).await;
     }
+}
+
+/// The machine's memory, or the limit of this process's cgroup if that is lower.
+pub fn memory_limit_bytes() -> Option<u64> {
+    limit_bytes(|path| std::fs::read_to_string(path).unwrap_or_default())
 }
 
 /// `read` returns an empty text for a missing file.

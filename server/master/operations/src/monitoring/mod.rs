@@ -24,7 +24,7 @@ use raft_state::store::Store;
 use trireme_metrics::routes::{METRICS, encode, observers_only};
 
 pub use master_status::{ManagerMetrics, MasterStatus, StatusParts};
-pub use memory_limit::report_memory_limit;
+pub use memory_limit::{memory_limit_bytes, report_memory_limit};
 
 /// A master's routes.
 pub fn router(master: Arc<MasterStatus>) -> Router {

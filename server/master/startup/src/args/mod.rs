@@ -169,7 +169,7 @@ pub struct Args {
 }
 
 /// Parses a budget. A new cluster's own objects need most of a MiB, so less is a mistake, such as a missing unit.
-fn budget_bytes(text: &str) -> Result<u64, &'static str> {
+pub fn budget_bytes(text: &str) -> Result<u64, &'static str> {
     trireme_process::size_flag::bytes(text)
         .ok()
         .filter(|bytes| *bytes >= 1 << 20)
