@@ -82,10 +82,27 @@ struct SnapshotMark {
     term: u64,
 }
 
+/// A request of the v2 API (`etcdserverpb.Request`).
 #[derive(Message)]
-struct MemberChange {
-    #[prost(bytes = "vec", tag = "4")]
-    member: Vec<u8>,
+struct V2Request {
+    #[prost(string, tag = "2")]
+    method: String,
+    #[prost(string, tag = "3")]
+    path: String,
+    #[prost(string, tag = "4")]
+    value: String,
+}
+
+impl V2Request {
+    /// The id of the member that publishes its attributes with this request.
+    fn publisher(&self) -> Option<u64> {
+        u64::from_str_radix(self.path.strip_prefix("/0/members/")?.strip_suffix("/attributes")?, 16).ok()
+    }
+
+    /// Clients' keys are below `/1`, and etcd's own below `/0`.
+    fn writes_key(&self) -> bool {
+        matches!(&*self.method, "PUT" | "POST") && self.path.starts_with("/1/")
+    }
 }
 
 /// The end of a member's log.
@@ -97,27 +114,33 @@ pub struct Wal {
     pub cluster_id: u64,
     /// Term and index of the last entry.
     pub last: (u64, u64),
-    /// The entries that the database has not applied.
+    /// The requests that the database has not applied.
     pub tail: Vec<Entry>,
-    /// The members in etcd's JSON, if the log shows that they never changed.
-    pub first_members: Vec<Vec<u8>>,
+    /// The changes of members after the index that was asked for.
+    pub member_changes: Vec<Entry>,
+    /// Whether a client has written through the v2 API after that index.
+    pub has_v2_writes: bool,
+    /// The JSON with its name that each member has published after that index, up to etcd 3.5.
+    pub attributes: BTreeMap<u64, String>,
+    members_at: u64,
+    snapshot_index: u64,
     committed: u64,
     crc: Option<u32>,
 }
 
 impl Wal {
-    /// Reads the log of a database that has applied the entries up to this index.
+    /// Reads the log of a database that has applied the entries up to `applied`. The caller knows the members at the index `members_at`.
     ///
     /// # Errors
     /// [`WalError`]. etcd repairs a torn last record when it starts.
-    pub fn read(directory: &Path, applied: u64) -> Result<Self, WalError> {
+    pub fn read(directory: &Path, applied: u64, members_at: u64) -> Result<Self, WalError> {
         let mut segments = BTreeMap::new();
         for file in fs::read_dir(directory)? {
             let path = file?.path();
             segments.extend(first_index(&path).map(|index| (path, index)));
         }
-        let skipped = segments.values().rposition(|first| *first <= applied).unwrap_or(0);
-        let mut wal = Self::default();
+        let skipped = segments.values().rposition(|first| *first <= applied.min(members_at)).unwrap_or(0);
+        let mut wal = Self { members_at, ..Self::default() };
         for path in segments.into_keys().skip(skipped) {
             wal.read_segment(&fs::read(&path)?, applied).map_err(|at| WalError::Damaged(path, at))?;
         }
@@ -125,8 +148,13 @@ impl Wal {
         if wal.member_id == 0 || !wal.tail.iter().map(|entry| entry.index).eq(needed) {
             return Err(WalError::Incomplete);
         }
-        wal.tail.retain(|entry| entry.term != BOOTSTRAP_TERM);
+        wal.tail.retain(|entry| !entry.changes_members);
         Ok(wal)
+    }
+
+    /// Whether `etcdutl snapshot restore` wrote this log, and no leader has added to it.
+    pub fn is_restored(&self) -> bool {
+        self.last == (BOOTSTRAP_TERM, self.snapshot_index)
     }
 
     /// The error is the offset of the damage.
@@ -161,13 +189,17 @@ impl Wal {
             }
             ENTRY => {
                 let entry = Entry::decode(data).ok()?;
-                if entry.changes_members && entry.term == BOOTSTRAP_TERM {
-                    self.first_members.push(MemberChange::decode(&entry.data[..]).ok()?.member);
-                } else if entry.changes_members {
-                    self.first_members.clear();
-                }
                 // A new leader's entry replaces those from its index on.
                 self.tail.truncate(self.tail.partition_point(|earlier| earlier.index < entry.index));
+                self.member_changes.retain(|earlier| earlier.index < entry.index);
+                if entry.index > self.members_at {
+                    if entry.changes_members {
+                        self.member_changes.push(entry.clone());
+                    } else if let Ok(request) = V2Request::decode(&entry.data[..]) {
+                        self.has_v2_writes |= request.writes_key();
+                        self.attributes.extend(request.publisher().map(|id| (id, request.value)));
+                    }
+                }
                 self.last = (entry.term, entry.index);
                 if entry.index > applied {
                     self.tail.push(entry);
@@ -176,11 +208,12 @@ impl Wal {
             HARD_STATE => self.committed = HardState::decode(data).ok()?.commit,
             SNAPSHOT => {
                 let snapshot = SnapshotMark::decode(data).ok()?;
+                self.snapshot_index = snapshot.index;
                 // A leader's snapshot replaces the log.
                 if (snapshot.term, snapshot.index) > self.last {
                     self.last = (snapshot.term, snapshot.index);
                     self.tail.clear();
-                    self.first_members.clear();
+                    self.member_changes.clear();
                 }
             }
             CHECKSUM => {}
