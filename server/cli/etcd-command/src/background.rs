@@ -1,4 +1,5 @@
-//! The background tasks of a member in etcd's place: its line of readiness, compaction by revision, and the metrics of peers.
+//! The background tasks of a member in etcd's place: its line of readiness, setting etcd's files aside, compaction by revision, and
+//! the metrics of peers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,9 +9,13 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use raft_node::{Feature, Histogram, Node};
 use raft_state::Command;
-use raft_state::store::{Member, MemberKind, Store};
+use raft_state::store::{Member, MemberKind, Store, StoreStatus};
 use server_etcd::metrics::{MetricsPage, Traffic};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+
+use crate::move_in::data_dir::DataDir;
+use crate::report::listed_members;
 
 /// etcd's interval of compactions by revision.
 const COMPACT_EVERY: Duration = Duration::from_secs(300);
@@ -30,7 +35,18 @@ pub(crate) async fn announce_ready(node: Arc<Node>) {
     };
     let _ = timeout(SETTLE_LIMIT, status.wait_for(|status| status.members.iter().any(is_settled))).await;
     node.levels().allow_once_known(Feature::EtcdUsers).await;
+    // Bitnami's start script waits for this line of etcd's, which shows that the cluster still has this member.
+    if status.borrow().members.len() > 1 {
+        tracing::info!("established TCP streaming connection with remote peer");
+    }
     tracing::info!("ready to serve client requests");
+}
+
+/// Sets etcd's files aside once all members have converted them.
+pub(crate) async fn close_to_etcd(mut status: watch::Receiver<StoreStatus>, data_dir: Arc<DataDir>) {
+    if status.wait_for(|status| data_dir.may_close_to_etcd(&listed_members(status))).await.is_ok() {
+        tokio::task::spawn_blocking(move || data_dir.close_to_etcd());
+    }
 }
 
 /// While this member leads, compacts all but the last `kept` revisions.

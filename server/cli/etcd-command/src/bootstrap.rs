@@ -1,174 +1,113 @@
-//! Bootstrap: finds the cluster of a member that has no store yet. It founds one, joins one, or moves etcd's data in.
+//! Bootstrap: asks the peers, and carries out the decisions of `conversion` until the member knows its cluster.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
-use raft_node::{Identity, Keyring};
+use anyhow::{Result, bail};
+use futures::{StreamExt, stream};
+use raft_node::Keyring;
+use tokio::time::sleep;
 
 use crate::config::Config;
-use crate::move_in::source::{Position, Source};
-use crate::move_in::{self, transfer};
-use crate::peer_port::{ASK_DATA, PeerPort, Report};
+use crate::conversion::{self, Answers, Decision};
+use crate::move_in::data_dir::DataDir;
+use crate::move_in::{store, transfer};
+use crate::peer_port::{ASK_DATA, PeerPort};
 
-/// The pause between two rounds of questions. It adds to the downtime of a move.
-const ROUND_PAUSE: Duration = Duration::from_millis(50);
+/// The pause between two questions to a peer. It adds to the downtime of a move.
+const ASK_PAUSE: Duration = Duration::from_millis(50);
 /// The interval of the warning that says what a member waits for.
 const WARN_EVERY: Duration = Duration::from_secs(5);
-
-/// The answers of one round, by peer address.
-type Reports = BTreeMap<String, Result<Report>>;
-
-enum Round {
-    /// The id of the cluster.
-    Found(String),
-    /// What the member waits for.
-    Wait(String),
-}
-
-/// The member id in the store; 0 before it has one.
-pub(crate) fn stored_id(config: &Config) -> Result<u64> {
-    Ok(Identity::read(&config.store_dir())?.map_or(0, |identity| identity.member))
-}
+/// The pause after a failed copy of etcd's data, which is expensive for the sender.
+const COPY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The id of this member's cluster. Without a store it waits for the other members.
-pub(crate) async fn find_cluster(config: &Config, port: &PeerPort, keyring: Arc<dyn Keyring>) -> Result<String> {
-    let store = config.store_dir();
-    ensure!(
-        Identity::read(&config.data_dir)?.is_none(),
-        "{} has the data of `trireme server`",
-        config.data_dir.display()
-    );
-    if let Some(identity) = Identity::read(&store)? {
-        if !config.forces_new_cluster || raft_node::inspect(&store, keyring.clone()).await?.others.is_empty() {
-            return Ok(identity.cluster);
+pub(crate) async fn find_cluster(
+    config: &Config,
+    data_dir: &DataDir,
+    port: &PeerPort,
+    keyring: Arc<dyn Keyring>,
+) -> Result<String> {
+    loop {
+        let decision = next_step(config, data_dir, port).await?;
+        tracing::debug!(?decision, "bootstrap");
+        match decision {
+            Decision::Unknown | Decision::Wait(_) => unreachable!("these are no steps"),
+            Decision::Refuse(why) => bail!("{}: {why}", config.data_dir.display()),
+            Decision::Record => drop(data_dir.record(|_| {})?),
+            Decision::Vote(vote) => drop(data_dir.record(|progress| progress.vote = Some(vote))?),
+            Decision::Replace => data_dir.reset()?,
+            Decision::Convert { plan, from } => {
+                let source = data_dir.record(|progress| progress.set_plan(&plan))?;
+                let data = match from {
+                    None => source.read(config)?,
+                    Some(address) => {
+                        let copy = async {
+                            let position = port.ask_report(&address).await?.into_position(plan.source.1)?;
+                            transfer::receive(port.ask(&address, ASK_DATA).await?, position, &config.data_dir).await
+                        };
+                        match copy.await {
+                            Ok(data) => data,
+                            Err(error) => {
+                                tracing::warn!("copying etcd's data from {address}: {error:#}");
+                                sleep(COPY_PAUSE).await;
+                                continue;
+                            }
+                        }
+                    }
+                };
+                let origin = source.origin(config);
+                data_dir.install_store(|path| store::create(path, config, data, &origin, &plan, keyring.clone()))?;
+            }
+            Decision::Open(cluster) => {
+                data_dir.supersede()?;
+                return force_new_cluster(config, keyring).await.map(|forced| forced.unwrap_or(cluster));
+            }
+            Decision::Join(cluster) | Decision::Found(cluster) => return data_dir.supersede().map(|()| cluster),
         }
-        let id = format!("etcd-forced-{:x}", rand::random::<u64>());
-        raft_node::recover(&store, keyring, &id).await?;
-        return Ok(id);
     }
+}
+
+/// Asks each peer again and again, until the answers allow a step. A silent peer does not delay the questions to the others.
+async fn next_step(config: &Config, data_dir: &DataDir, port: &PeerPort) -> Result<Decision> {
+    let flags = config.cluster.flags();
+    let directory = data_dir.contents()?;
+    let peers = conversion::peers(&flags, &directory);
+    let mut incoming = stream::select_all(peers.iter().map(|address| {
+        Box::pin(stream::unfold(Duration::ZERO, move |pause| async move {
+            sleep(pause).await;
+            let answer = port.ask_report(address).await.map(Into::into).map_err(|error| format!("{error:#}"));
+            Some(((address.clone(), answer), ASK_PAUSE))
+        }))
+    }));
+
+    let mut answers = Answers::new();
     let mut warned = Instant::now();
     loop {
-        let round = match port.source() {
-            Some(source) => with_etcd_data(config, port, source, keyring.clone()).await?,
-            None => without_data(config, port).await?,
-        };
-        match round {
-            Round::Found(id) => return Ok(id),
-            Round::Wait(why) if warned.elapsed() >= WARN_EVERY => {
+        match conversion::decide(&flags, &directory, &answers) {
+            Decision::Wait(why) if warned.elapsed() >= WARN_EVERY => {
                 tracing::warn!("{why}");
                 warned = Instant::now();
             }
-            Round::Wait(_) => {}
+            Decision::Wait(_) | Decision::Unknown => {}
+            step => return Ok(step),
         }
-        tokio::time::sleep(ROUND_PAUSE).await;
+        let (address, answer) = incoming.next().await.expect("a member without peers never waits");
+        answers.insert(address, answer);
     }
 }
 
-/// Asks all peers at once. It ends early when one belongs to a running cluster that expects this member.
-async fn ask_all(config: &Config, port: &PeerPort, addresses: Vec<String>) -> Reports {
-    let mut asked: FuturesUnordered<_> =
-        addresses.into_iter().map(async |address| (port.ask_report(&address).await, address)).collect();
-    let mut reports = Reports::new();
-    while let Some((report, address)) = asked.next().await {
-        if report.as_ref().is_ok_and(|report| report.members.contains(&config.cluster.peer_url.address)) {
-            return Reports::from([(address, report)]);
-        }
-        reports.insert(address, report);
-    }
-    reports
-}
-
-/// The id of a cluster that runs already, if it has this member's address.
-fn running_cluster(config: &Config, reports: &Reports) -> Result<Option<String>> {
-    let Some(report) = reports.values().flatten().find(|report| !report.members.is_empty()) else { return Ok(None) };
-    let url = &config.cluster.peer_url;
-    ensure!(
-        report.members.contains(&url.address),
-        "the cluster has no member at {url}: run `etcdctl member add` first"
-    );
-    Ok(report.cluster.clone())
-}
-
-async fn without_data(config: &Config, port: &PeerPort) -> Result<Round> {
-    let cluster = &config.cluster;
-    ensure!(cluster.own_id().is_some(), "--initial-cluster has no member named {:?}", cluster.name);
-    ensure!(
-        cluster.is_new || cluster.members.len() > 1,
-        "--initial-cluster-state=existing needs another member in --initial-cluster"
-    );
-    let reports = ask_all(config, port, cluster.other_addresses()).await;
-    if let Some(id) = running_cluster(config, &reports)? {
-        return Ok(Round::Found(id));
-    }
-    for (address, report) in reports {
-        let why = match report {
-            Err(error) => format!("{error:#}"),
-            Ok(Report { etcd: Some(_), .. }) => "it has etcd's data, and this member has none".to_owned(),
-            Ok(_) if !cluster.is_new => "its cluster has not started".to_owned(),
-            Ok(Report { cluster: Some(id), .. }) if id != cluster.new_id() => {
-                "it has another --initial-cluster or token".to_owned()
-            }
-            Ok(_) => continue,
-        };
-        return Ok(Round::Wait(format!("waiting for the member at {address}: {why}")));
-    }
-    Ok(Round::Found(cluster.new_id()))
-}
-
-async fn with_etcd_data(config: &Config, port: &PeerPort, source: &Source, keyring: Arc<dyn Keyring>) -> Result<Round> {
-    let mut own = source.position.clone();
-    let own_id = own.member_id;
-    if config.forces_new_cluster {
-        own.members.retain(|member| member.id == own_id);
-    }
-    let others = || own.members.iter().filter(|member| member.id != own_id);
-    let reports = ask_all(config, port, others().map(|member| member.address.clone()).collect()).await;
-    if let Some(id) = running_cluster(config, &reports)? {
-        ensure!(
-            id.starts_with(&own.cluster_prefix()),
-            "the running cluster did not come from this etcd data: to join it, use an empty --data-dir"
-        );
-        return Ok(Round::Found(id));
-    }
-    let mut positions: Vec<(&Position, Option<&String>)> = vec![(&own, None)];
-    for member in others() {
-        let why = match reports.get(&member.address) {
-            Some(Ok(Report { etcd: Some(position), .. }))
-                if position.cluster_id == own.cluster_id && position.member_id == member.id =>
-            {
-                positions.push((position, Some(&member.address)));
-                continue;
-            }
-            Some(Err(error)) => format!("{error:#}"),
-            _ => "it does not have that member's etcd data".to_owned(),
-        };
-        return Ok(Round::Wait(format!(
-            "waiting for the member at {}, which may have the latest writes: {why}. Stop etcd there and start Trireme. \
-             If it is lost, start etcd again and run `etcdctl member remove`",
-            member.address
-        )));
-    }
-    // Raft's rule for elections: the log that ends highest has every committed entry.
-    let &(best, address) =
-        positions.iter().max_by_key(|(it, _)| (it.last, it.applied, it.member_id)).expect("this member's");
-    if positions
-        .iter()
-        .any(|(it, _)| !it.member_ids().eq(best.member_ids()) || it.applied > best.last.1.max(best.applied))
+/// Carries out `--force-new-cluster`. Returns the new cluster's id if members were dropped.
+async fn force_new_cluster(config: &Config, keyring: Arc<dyn Keyring>) -> Result<Option<String>> {
+    let store = config.store_dir();
+    // A store that was just converted has no log, and with this flag no other member.
+    if !config.forces_new_cluster
+        || !store.join("log").exists()
+        || raft_node::inspect(&store, keyring.clone()).await?.others.is_empty()
     {
-        bail!("etcd's members disagree on their membership or their log. {}", move_in::source::REMEDY);
+        return Ok(None);
     }
-    let data = match address {
-        None => source.read(config)?,
-        Some(address) => {
-            match async { transfer::receive(port.ask(address, ASK_DATA).await?, best, &config.data_dir).await }.await {
-                Ok(data) => data,
-                Err(error) => return Ok(Round::Wait(format!("copying etcd's data from {address}: {error:#}"))),
-            }
-        }
-    };
-    move_in::create_store(config, data, best, own_id, keyring).map(Round::Found)
+    let id = format!("etcd-forced-{:x}", rand::random::<u64>());
+    raft_node::recover(&store, keyring, &id).await?;
+    Ok(Some(id))
 }

@@ -1,13 +1,16 @@
 //! `trireme etcd`, and the binary under the name `etcd`: translates etcd's configuration onto the store.
 //!
 //! `config` reads the flags, `peer_port` and `tls` connect members as etcd's flags say, and `bootstrap` finds the member's cluster.
-//! `move_in` converts the data directory of a stopped etcd. `docs/reference/etcd.md` is the manual.
+//! `conversion` decides for it, and `move_in` converts the data directory of a stopped etcd. `docs/reference/etcd.md` is the manual.
 
 mod background;
 mod bootstrap;
+mod check;
 mod config;
+mod conversion;
 mod move_in;
 mod peer_port;
+mod report;
 mod tls;
 
 use std::ffi::OsString;
@@ -19,7 +22,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use futures::future::LocalBoxFuture;
 use raft_node::{Autopilot, FEATURE_LEVEL, Limits, Node, NodeConfig, PeerTls, Scrub};
-use raft_state::store::MemberKind;
+use raft_state::store::{MemberKind, Store};
 use server_etcd::Settings;
 use tokio::sync::watch;
 use trireme_etcd_port::{Audience, EtcdPort};
@@ -30,13 +33,15 @@ use crate::background::PeerMetrics;
 use crate::config::Config;
 use crate::config::cluster::founded_id;
 use crate::config::sources::{self, Sources};
+use crate::move_in::data_dir::DataDir;
 use crate::peer_port::PeerPort;
 
 /// `trireme etcd`
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = sources::help())]
 pub struct Args {
-    /// etcd's flags. Its ETCD_* variables and its configuration file work too.
+    /// etcd's flags. Its ETCD_* variables and its configuration file work too. With --check, only report whether the
+    /// running etcd can move in.
     #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
     flags: Vec<OsString>,
 }
@@ -52,7 +57,7 @@ impl Args {
 /// Runs a member until it gets a signal or is removed. `start_logging` takes a filter, and whether to write JSON.
 pub fn run(args: Args, start_logging: fn(&str, bool)) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
-        let flags = sources::command_line(&args.flags)?;
+        let mut flags = sources::command_line(&args.flags)?;
         if flags.asks_for_help() {
             say!("Usage: etcd [flags]\n\n{}", sources::help());
             return Ok(());
@@ -61,8 +66,17 @@ pub fn run(args: Args, start_logging: fn(&str, bool)) -> LocalBoxFuture<'static,
             say!("etcd Version: {}\nTrireme Version: {}", server_etcd::API_VERSION, env!("CARGO_PKG_VERSION"));
             return Ok(());
         }
-        let Sources { flags, warnings } = Sources::merge(flags, std::env::vars_os())?;
-        let config = Config::read(flags)?;
+        let only_checks = flags.take_bool("check")? == Some(true);
+        let mut warnings = Vec::new();
+        let config = Sources::merge(flags, std::env::vars_os()).and_then(|sources| {
+            warnings = sources.warnings;
+            Config::read(sources.flags, &mut warnings)
+        });
+        if only_checks {
+            return check::run(config, &warnings).await;
+        }
+
+        let config = config?;
         if !tracing::dispatcher::has_been_set() {
             start_logging(&config.log_filter, config.logs_json);
         }
@@ -84,8 +98,10 @@ async fn serve(config: Arc<Config>) -> Result<()> {
     let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&config.data_dir);
     made.with_context(|| format!("creating {}", config.data_dir.display()))?;
     let ports = client_ports(&config)?;
-    let peer_port = PeerPort::open(config.clone())?;
-    let starting = systemd::waiting_for_peers("waits for the other members", Box::pin(start(&config, &peer_port)));
+    let data_dir = Arc::new(DataDir::open(config.clone())?);
+    let peer_port = PeerPort::open(config.clone(), data_dir.clone())?;
+    let starting =
+        systemd::waiting_for_peers("waits for the other members", Box::pin(start(&config, &data_dir, &peer_port)));
     let node = tokio::select! {
         node = starting => node?,
         () = shutdown::requested(&mut stop) => return Ok(()),
@@ -93,6 +109,7 @@ async fn serve(config: Arc<Config>) -> Result<()> {
     peer_port.follow(&node);
     let peers = PeerMetrics::start(node.clone(), peer_port.traffic());
     tokio::spawn(background::announce_ready(node.clone()));
+    tokio::spawn(background::close_to_etcd(node.status(), data_dir));
     if let Some(revisions) = config.kept_revisions {
         tokio::spawn(background::compact_by_revision(node.clone(), revisions));
     }
@@ -114,17 +131,22 @@ fn client_ports(config: &Config) -> Result<Vec<EtcdPort>> {
     Ok(ports)
 }
 
-async fn start(config: &Config, peer_port: &PeerPort) -> Result<Arc<Node>> {
+async fn start(config: &Config, data_dir: &DataDir, peer_port: &PeerPort) -> Result<Arc<Node>> {
     // etcd's API stores no encrypted values, so the key is never used.
     let keyring = Arc::new(Keyring::generate()?);
-    let cluster_id = bootstrap::find_cluster(config, peer_port, keyring.clone()).await?;
+    let cluster_id = bootstrap::find_cluster(config, data_dir, peer_port, keyring.clone()).await?;
     peer_port.set_cluster(&cluster_id);
+    config.cluster.save_peer_url(&config.data_dir);
     let is_founder = cluster_id == config.cluster.new_id();
     let (_, tls) = watch::channel(PeerTls { external: Some(Arc::new(peer_port.clone())), ..PeerTls::default() });
     let limits = Limits::default();
     let autopilot = Autopilot::default();
     let node = NodeConfig {
-        id: if is_founder { config.cluster.own_id().unwrap_or(0) } else { bootstrap::stored_id(config)? },
+        id: if is_founder {
+            config.cluster.own_id().unwrap_or(0)
+        } else {
+            data_dir.store()?.map_or(0, |store| store.member)
+        },
         name: config.cluster.name.clone(),
         cluster_id,
         kind: MemberKind::Master,
@@ -140,7 +162,11 @@ async fn start(config: &Config, peer_port: &PeerPort) -> Result<Arc<Node>> {
         keyring,
         timing: config.timing,
         compaction: config.compaction,
-        limits: Limits { proposal_bytes: limits.proposal_bytes + config.api.request_bytes_max, ..limits },
+        limits: Limits {
+            proposal_bytes: limits.proposal_bytes + config.api.request_bytes_max,
+            memory_budget_bytes: config.memory_budget_bytes,
+            ..limits
+        },
         scrub: Scrub::default(),
         member_list: Default::default(),
         autopilot: Autopilot {

@@ -1,19 +1,18 @@
 //! The peer port under etcd's flags. It carries Raft, and answers two questions of members that have no store yet.
 //!
 //! A connection that begins with [`ASK_REPORT`] gets a [`Report`] in JSON. One that begins with [`ASK_DATA`] gets etcd's data, until
-//! the cluster has begun. Both need the same certificate as Raft.
+//! they are set aside. Both need the same certificate as Raft.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use futures::future::{BoxFuture, join_all};
 use raft_node::{AdmitPeer, ExternalTransport, Node, PeerIo};
-use raft_state::store::{MemberKind, Store, StoreStatus};
+use raft_state::store::{Store, StoreStatus};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ServerConfig};
-use serde::{Deserialize, Serialize};
 use server_etcd::metrics::Traffic;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpStream, UnixStream};
@@ -25,8 +24,9 @@ use trireme_etcd_port::{Counted, Listener, Socket};
 
 use crate::config::Config;
 use crate::config::url::host;
-use crate::move_in::source::{Position, Source};
+use crate::move_in::data_dir::DataDir;
 use crate::move_in::transfer;
+use crate::report::Report;
 use crate::tls;
 
 /// The questions. They are equally long, and HTTP/2 begins with another letter. An etcd answers them with an error.
@@ -40,17 +40,6 @@ const REPORT_BYTES_MAX: u64 = 1 << 20;
 /// What one system call reads. rustls alone would make one for every 4 KiB.
 const READ_BYTES: usize = 32 << 10;
 
-/// What a member says of itself.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Report {
-    /// The etcd data in its directory.
-    pub(crate) etcd: Option<Position>,
-    /// The id of its cluster, once it knows it.
-    pub(crate) cluster: Option<String>,
-    /// The peer addresses of the members; empty until the cluster has committed an entry.
-    pub(crate) members: Vec<String>,
-}
-
 type ServerTls = Option<watch::Sender<Arc<ServerConfig>>>;
 
 /// The port. Clones share it.
@@ -62,7 +51,7 @@ struct Shared {
     listeners: Vec<(Listener, ServerTls)>,
     client_tls: Option<watch::Sender<Arc<ClientConfig>>>,
     traffic: Arc<Traffic>,
-    source: Option<Source>,
+    data_dir: Arc<DataDir>,
     cluster: OnceLock<String>,
     status: OnceLock<watch::Receiver<StoreStatus>>,
     /// Accepts connections until Raft does.
@@ -70,8 +59,8 @@ struct Shared {
 }
 
 impl PeerPort {
-    /// Binds the port, inspects etcd's data, and begins to answer questions.
-    pub(crate) fn open(config: Arc<Config>) -> Result<Self> {
+    /// Binds the port, and begins to answer questions.
+    pub(crate) fn open(config: Arc<Config>, data_dir: Arc<DataDir>) -> Result<Self> {
         let mut listeners = Vec::new();
         for url in &config.listen_peers {
             listeners
@@ -86,7 +75,7 @@ impl PeerPort {
                 .then(|| tls::reloading(&config.peer_tls, tls::client))
                 .transpose()?,
             traffic: Arc::default(),
-            source: Source::find(&config)?,
+            data_dir,
             cluster: OnceLock::new(),
             status: OnceLock::new(),
             early_task: OnceLock::new(),
@@ -98,10 +87,6 @@ impl PeerPort {
 
     pub(crate) fn traffic(&self) -> Arc<Traffic> {
         self.0.traffic.clone()
-    }
-
-    pub(crate) fn source(&self) -> Option<&Source> {
-        self.0.source.as_ref()
     }
 
     pub(crate) fn set_cluster(&self, id: &str) {
@@ -138,11 +123,18 @@ impl PeerPort {
         timeout(HANDSHAKE_LIMIT, asked).await?
     }
 
-    fn members(&self) -> Vec<String> {
-        let status =
-            self.0.status.get().map(|status| status.borrow().clone()).filter(|status| status.applied_index > 0);
-        let members = status.into_iter().flat_map(|status| status.members);
-        members.filter(|member| member.kind != MemberKind::Leaving).map(|member| member.peer_address).collect()
+    fn status(&self) -> StoreStatus {
+        self.0.status.get().map(|status| status.borrow().clone()).unwrap_or_default()
+    }
+
+    fn report(&self) -> Result<Report> {
+        let data_dir = &self.0.data_dir;
+        ensure!(!data_dir.has_unrecorded_data(), "this member is starting");
+        let cluster = match self.0.cluster.get() {
+            Some(cluster) => Some(cluster.clone()),
+            None => data_dir.store()?.map(|store| store.cluster),
+        };
+        Ok(Report::new(data_dir.source(), cluster, &self.status()))
     }
 
     async fn accept_all(self, admit: AdmitPeer) {
@@ -171,14 +163,12 @@ impl PeerPort {
         }
         let mut question = [0; ASK_REPORT.len()];
         timeout(HANDSHAKE_LIMIT, stream.read_exact(&mut question)).await??;
-        let members = self.members();
         if question == ASK_REPORT {
-            let etcd = self.source().map(|source| source.position.clone());
-            stream
-                .write_all(&serde_json::to_vec(&Report { etcd, cluster: self.0.cluster.get().cloned(), members })?)
-                .await?;
-        } else if let (ASK_DATA, [], Some(source)) = (&question[..], &members[..], self.source()) {
-            transfer::send(source.clone(), self.0.config.clone(), &mut stream).await?;
+            stream.write_all(&serde_json::to_vec(&self.report()?)?).await?;
+        } else if question == ASK_DATA
+            && let Some(source) = self.0.data_dir.source().filter(|source| !source.progress.is_set_aside)
+        {
+            transfer::send(source, self.0.config.clone(), &mut stream).await?;
         }
         Ok(stream.shutdown().await?)
     }
@@ -195,7 +185,11 @@ impl PeerPort {
         if let (true, Some(ip), Some([certificate, ..])) =
             (self.0.config.verifies_peer_addresses, ip, stream.get_ref().1.peer_certificates())
         {
-            let addresses = [self.members(), self.0.config.cluster.other_addresses()].concat();
+            let mut addresses = self.0.config.cluster.other_addresses();
+            addresses.extend(self.status().members.into_iter().map(|member| member.peer_address));
+            if let Some(source) = self.0.data_dir.source().filter(|source| !source.progress.is_set_aside) {
+                addresses.extend(source.position.members.into_iter().map(|member| member.address));
+            }
             let hosts = addresses.iter().map(|address| host(address).to_owned()).collect();
             if !tls::is_for_address(certificate, ip, hosts).await {
                 tracing::warn!("rejected connection: the peer's certificate does not name its address {ip}");

@@ -43,7 +43,7 @@ pub use auth::{Certified, CommonName};
 pub use grpc::Body;
 pub use local_member::{LocalMember, Membership};
 pub use reconfig_check::VoterHealth;
-pub use replay::{ReplayError, replay};
+pub use replay::{ReplayError, check_replay, replay};
 pub use settings::{JwtKeys, Settings};
 pub use status::{Code, Status};
 

@@ -10,9 +10,9 @@ use api_proto::etcd::etcdserverpb as pb;
 use pb::request_op::Request;
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
-use raft_backup::Contents;
+use raft_backup::Version;
 use raft_backup::etcd::wal::Entry;
-use raft_state::{Command, CommandId, Keyring, SequencedCommand, Snapshot, State};
+use raft_state::{Command, CommandId, SequencedCommand, Snapshot, State};
 
 use crate::auth::{Access, read_users};
 use crate::kv::requests;
@@ -35,11 +35,11 @@ const WITHOUT_EFFECT: [u32; 12] = [V2, 3, 11, 1012, 1013, 1102, 1106, 1107, 1202
 /// Why a log cannot be replayed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
-    /// The keys or users that the log continues cannot be loaded.
-    #[error("the database's keys or users cannot be loaded")]
-    Contents,
+    /// The users that the log continues cannot be loaded.
+    #[error("the database's users cannot be loaded")]
+    Users,
     /// Only etcd can apply the entry with this index.
-    #[error("log entry {0} is not in the database, and changes members, users or alarms, or may have been denied")]
+    #[error("log entry {0} is not in the database, and changes users or alarms, or may have been denied")]
     Entry(u64),
 }
 
@@ -51,37 +51,30 @@ struct Header {
     auth_revision: u64,
 }
 
-/// Applies log entries to the contents of a database. Equal inputs give equal contents.
+/// Applies log entries to the state of a database, and returns the new versions. Equal inputs give equal results.
 ///
 /// # Errors
 /// [`ReplayError`].
-pub fn replay(contents: &mut Contents, entries: &[Entry], keyring: Arc<dyn Keyring>) -> Result<(), ReplayError> {
-    if entries.is_empty() {
-        return Ok(());
-    }
-    let mut state = State::new(keyring);
-    for (at, record) in &contents.versions {
-        state.load_record(*at, record).map_err(|_| ReplayError::Contents)?;
-    }
-    for (id, lease) in &contents.leases {
-        state.load_lease(*id, *lease);
-    }
-    contents.scalars.hash = state.snapshot().hash();
-    if !state.finish_load(contents.scalars) {
-        return Err(ReplayError::Contents);
-    }
-    let users = Arc::new(read_users(&state.snapshot()).map_err(|_| ReplayError::Contents)?);
+pub fn replay(state: &mut State, entries: &[Entry]) -> Result<Vec<Version>, ReplayError> {
+    let mut versions = Vec::new();
+    let users = Arc::new(read_users(&state.snapshot()).map_err(|_| ReplayError::Users)?);
     for (entry, sequence) in entries.iter().zip(1..) {
         let commands = commands(entry, &users, &state.snapshot()).ok_or(ReplayError::Entry(entry.index))?;
         for command in commands {
             let sequenced = SequencedCommand { id: CommandId { boot: 1, sequence }, low_water: sequence - 1, command };
-            contents.versions.extend(state.apply(&[sequenced]).delta.records);
+            versions.extend(state.apply(&[sequenced]).delta.records);
         }
     }
-    let after = state.snapshot();
-    contents.scalars = *after.scalars();
-    contents.leases = after.leases().iter().map(|(id, lease)| (*id, *lease)).collect();
-    Ok(())
+    Ok(versions)
+}
+
+/// Checks entries against the users in a state, without applying them.
+///
+/// # Errors
+/// Those of [`replay`] that do not depend on the keys.
+pub fn check_replay(state: &Snapshot, entries: &[Entry]) -> Result<(), ReplayError> {
+    let users = Arc::new(read_users(state).map_err(|_| ReplayError::Users)?);
+    entries.iter().try_for_each(|entry| commands(entry, &users, state).map(drop).ok_or(ReplayError::Entry(entry.index)))
 }
 
 /// The command of an entry, if it has an effect; `None` when that is not certain.
@@ -103,7 +96,7 @@ fn commands(entry: &Entry, users: &Arc<Store>, state: &Snapshot) -> Option<Vec<C
     };
     let txn = |request: pb::TxnRequest| {
         access()?.txn(&request, state).ok()?;
-        Some(vec![Command::EtcdTxn(requests::txn(&request).ok()?)])
+        Some(vec![Command::EtcdTxn(requests::txn(&request, &|| state.compacted() > 0).ok()?)])
     };
     let single =
         |request| txn(pb::TxnRequest { success: vec![pb::RequestOp { request: Some(request) }], ..Default::default() });

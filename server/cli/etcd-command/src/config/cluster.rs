@@ -1,6 +1,8 @@
 //! The `--initial-*` flags: the members that a new member knows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 use raft_state::store::Member;
@@ -8,14 +10,19 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use trireme_envtest::Flags;
 
 use super::url::Url;
+use crate::conversion::InitialFlags;
 
 pub(super) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
+/// The file in the data directory with the latest advertised peer URL.
+const PEER_URL_FILE: &str = "trireme-peer-url";
 
 pub(crate) struct InitialCluster {
     /// This member's name.
     pub(crate) name: String,
     /// This member's first advertised URL.
     pub(crate) peer_url: Url,
+    /// Whether a flag gives that URL.
+    is_advertised: bool,
     /// With the ids that etcd gives them.
     pub(crate) members: Vec<Member>,
     /// Whether members without data may found a cluster.
@@ -26,7 +33,11 @@ impl InitialCluster {
     pub(super) fn read(flags: &mut Flags) -> Result<Self> {
         let name: String = flags.take("name")?.unwrap_or_else(|| "default".to_owned());
         let token: String = flags.take("initial-cluster-token")?.unwrap_or_else(|| "etcd-cluster".to_owned());
-        let own = Url::take(flags, "initial-advertise-peer-urls", Some(DEFAULT_PEER_URL))?;
+        let mut own = Url::take(flags, "initial-advertise-peer-urls", None)?;
+        let is_advertised = !own.is_empty();
+        if !is_advertised {
+            own.push(Url::parse(DEFAULT_PEER_URL)?);
+        }
         let peer_url = own[0].clone();
         let mut named: BTreeMap<String, BTreeSet<Url>> = BTreeMap::new();
         for item in flags.take_list("initial-cluster") {
@@ -51,7 +62,27 @@ impl InitialCluster {
             Some("existing") => false,
             Some(other) => bail!("--initial-cluster-state must be new or existing, not {other:?}"),
         };
-        Ok(Self { name, peer_url, members: named.into_iter().map(member).collect(), is_new })
+        Ok(Self { name, peer_url, is_advertised, members: named.into_iter().map(member).collect(), is_new })
+    }
+
+    /// As in etcd, a member with data needs no `--initial-*` flag. Without a saved URL, peers speak the scheme that it listens with.
+    pub(super) fn load_peer_url(&mut self, data_dir: &Path, listener: &Url) {
+        let has_data = ["member", "trireme"].iter().any(|name| data_dir.join(name).exists());
+        if has_data && !self.is_advertised {
+            self.peer_url =
+                saved_peer_url(data_dir).unwrap_or_else(|| Url { address: self.peer_url.address.clone(), ..*listener });
+        }
+    }
+
+    /// A failure is a warning, so that a member with a full disk starts.
+    pub(crate) fn save_peer_url(&self, data_dir: &Path) {
+        if self.is_advertised
+            && saved_peer_url(data_dir).as_ref() != Some(&self.peer_url)
+            && let Err(error) =
+                trireme_pki::write_private(&data_dir.join(PEER_URL_FILE), self.peer_url.to_string().as_bytes())
+        {
+            tracing::warn!("{error:#}: keep --initial-advertise-peer-urls for the next start");
+        }
     }
 
     /// The id of the cluster that these members found. It holds the id that etcd would give it.
@@ -59,6 +90,15 @@ impl InitialCluster {
         let mut ids: Vec<_> = self.members.iter().map(|member| member.id.to_be_bytes()).collect();
         ids.sort_unstable();
         format!("etcd-{:x}", short_hash(ids.as_flattened()))
+    }
+
+    pub(crate) fn flags(&self) -> InitialFlags {
+        InitialFlags {
+            address: self.peer_url.address.clone(),
+            peers: self.other_addresses(),
+            is_listed: self.own_id().is_some(),
+            new_cluster: self.is_new.then(|| self.new_id()),
+        }
     }
 
     pub(crate) fn own_id(&self) -> Option<u64> {
@@ -72,6 +112,10 @@ impl InitialCluster {
             .map(|member| member.peer_address.clone())
             .collect()
     }
+}
+
+fn saved_peer_url(data_dir: &Path) -> Option<Url> {
+    Url::parse(&fs::read_to_string(data_dir.join(PEER_URL_FILE)).ok()?).ok()
 }
 
 /// etcd's id in an [`InitialCluster::new_id`]; `None` for a cluster that began with data.

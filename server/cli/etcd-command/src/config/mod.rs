@@ -6,10 +6,11 @@ pub(crate) mod sources;
 pub(crate) mod tls;
 pub(crate) mod url;
 
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail};
 use raft_node::{Compaction, Timing};
 use server_etcd::Settings;
 use trireme_envtest::Flags;
@@ -20,7 +21,11 @@ use self::url::Url;
 
 const DEFAULT_CLIENT_URL: &str = "http://localhost:2379";
 /// Half of the largest message between members.
-const REQUEST_BYTES_MAX: usize = 32 << 20;
+const REQUEST_BYTES_MAX: u64 = 32 << 20;
+/// The intervals of heartbeats that the store accepts.
+const HEARTBEAT_MS: RangeInclusive<u64> = 10..=1000;
+/// The longest election timeout that the store accepts. The shortest is three heartbeats.
+const ELECTION_MS_MAX: u64 = 60_000;
 /// etcd's shortest interval of progress notifications.
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// etcd's longest interval of periodic compactions.
@@ -47,22 +52,33 @@ pub(crate) struct Config {
     pub(crate) compaction: Compaction,
     pub(crate) kept_revisions: Option<u64>,
     pub(crate) forces_new_cluster: bool,
+    /// Whether etcd served the v2 API.
+    pub(crate) enables_v2: bool,
+    pub(crate) memory_budget_bytes: Option<u64>,
     pub(crate) skips_syncs: bool,
     pub(crate) log_filter: String,
     pub(crate) logs_json: bool,
 }
 
 impl Config {
-    pub(crate) fn read(mut given: Flags) -> Result<Self> {
+    pub(crate) fn read(mut given: Flags, warnings: &mut Vec<String>) -> Result<Self> {
         let flags = &mut given;
-        let cluster = InitialCluster::read(flags)?;
+        let mut cluster = InitialCluster::read(flags)?;
         let data_dir: PathBuf = flags.take("data-dir")?.unwrap_or_else(|| format!("{}.etcd", cluster.name).into());
         let mut listen_clients = Url::take(flags, "listen-client-urls", Some(DEFAULT_CLIENT_URL))?;
         listen_clients.extend(Url::take(flags, "listen-client-http-urls", None)?);
         let listen_peers = Url::take(flags, "listen-peer-urls", Some(DEFAULT_PEER_URL))?;
+        cluster.load_peer_url(&data_dir, &listen_peers[0]);
         let advertised = Url::take(flags, "advertise-client-urls", Some(&listen_clients[0].to_string()))?;
         let protocols = Protocols::read(flags)?;
-        let (compaction, kept_revisions) = compaction(flags)?;
+        let (compaction, kept_revisions) = compaction(flags, warnings)?;
+        let enables_v2 = flags.take_bool("enable-v2")? == Some(true);
+        if enables_v2 {
+            warnings.push("--enable-v2 has no effect: Trireme serves only the v3 API".to_owned());
+        }
+        let budget =
+            flags.take::<String>("memory-budget")?.map(|text| trireme_master::etcd_member::budget_bytes(&text));
+
         Ok(Self {
             wal_dir: flags.take("wal-dir")?.unwrap_or_else(|| data_dir.join("member/wal")),
             listen_metrics: Url::take(flags, "listen-metrics-urls", None)?,
@@ -70,12 +86,10 @@ impl Config {
             client_tls: TlsFlags::read(flags, "client", &advertised, protocols.clone(), &data_dir)?,
             peer_tls: TlsFlags::read(flags, "peer", &listen_peers, protocols, &data_dir)?,
             verifies_peer_addresses: flags.take_bool("peer-skip-client-san-verification")? != Some(true),
-            api: api_settings(flags, cluster.peer_url.scheme())?,
-            timing: Timing {
-                heartbeat: flags.take("heartbeat-interval")?.map_or(Timing::default().heartbeat, Duration::from_millis),
-                election: flags.take("election-timeout")?.map(Duration::from_millis),
-                ..Timing::default()
-            },
+            api: api_settings(flags, cluster.peer_url.scheme(), warnings)?,
+            timing: timing(flags, warnings)?,
+            memory_budget_bytes: budget.transpose().map_err(|why| anyhow!("--memory-budget: {why}"))?,
+            enables_v2,
             forces_new_cluster: flags.take_bool("force-new-cluster")? == Some(true),
             skips_syncs: flags.take_bool("unsafe-no-fsync")? == Some(true),
             log_filter: log_filter(flags)?,
@@ -95,6 +109,30 @@ impl Config {
     }
 }
 
+/// Removes a number that etcd accepts in a wider range than the store.
+fn take_clamped(
+    flags: &mut Flags,
+    name: &str,
+    range: RangeInclusive<u64>,
+    warnings: &mut Vec<String>,
+) -> Result<Option<u64>> {
+    let Some(given) = flags.take::<u64>(name)? else { return Ok(None) };
+    let used = given.clamp(*range.start(), *range.end());
+    if used != given {
+        warnings.push(format!("--{name}={given} is outside of Trireme's range: using {used}"));
+    }
+    Ok(Some(used))
+}
+
+fn timing(flags: &mut Flags, warnings: &mut Vec<String>) -> Result<Timing> {
+    let default = Timing::default();
+    let heartbeat = take_clamped(flags, "heartbeat-interval", HEARTBEAT_MS, warnings)?
+        .map_or(default.heartbeat, Duration::from_millis);
+    let election_ms =
+        take_clamped(flags, "election-timeout", heartbeat.as_millis() as u64 * 3..=ELECTION_MS_MAX, warnings)?;
+    Ok(Timing { heartbeat, election: election_ms.map(Duration::from_millis), ..default })
+}
+
 fn log_filter(flags: &mut Flags) -> Result<String> {
     Ok(match flags.take::<String>("log-level")?.map(|level| level.to_lowercase()).as_deref() {
         None | Some("info") => "info,openraft=error",
@@ -106,13 +144,14 @@ fn log_filter(flags: &mut Flags) -> Result<String> {
     .to_owned())
 }
 
-fn api_settings(flags: &mut Flags, peer_scheme: &'static str) -> Result<Settings> {
+fn api_settings(flags: &mut Flags, peer_scheme: &'static str, warnings: &mut Vec<String>) -> Result<Settings> {
     let default = Settings::default();
     let mut settings = Settings {
         peer_scheme,
         checks_reconfig: flags.take_bool("strict-reconfig-check")? != Some(false),
         streams_max: flags.take("max-concurrent-streams")?.filter(|count| *count > 0).unwrap_or(default.streams_max),
-        request_bytes_max: flags.take("max-request-bytes")?.unwrap_or(default.request_bytes_max),
+        request_bytes_max: take_clamped(flags, "max-request-bytes", 0..=REQUEST_BYTES_MAX, warnings)?
+            .map_or(default.request_bytes_max, |bytes| bytes as usize),
         txn_ops_max: flags.take("max-txn-ops")?.unwrap_or(default.txn_ops_max),
         quota_bytes: flags.take::<i64>("quota-backend-bytes")?.filter(|bytes| *bytes > 0).map(i64::cast_unsigned),
         token_ttl: Duration::from_secs(flags.take("auth-token-ttl")?.filter(|ttl_s| *ttl_s > 0).unwrap_or(TOKEN_TTL_S)),
@@ -122,7 +161,6 @@ fn api_settings(flags: &mut Flags, peer_scheme: &'static str) -> Result<Settings
         times_calls: flags.take::<String>("metrics")?.is_some_and(|detail| detail == "extensive"),
         ..default
     };
-    ensure!(settings.request_bytes_max <= REQUEST_BYTES_MAX, "--max-request-bytes must be at most {REQUEST_BYTES_MAX}");
     if let Some(text) = flags.take::<String>("watch-progress-notify-interval")? {
         let interval =
             api_duration::flag::duration(&text).map_err(|why| anyhow!("--watch-progress-notify-interval: {why}"))?;
@@ -137,7 +175,7 @@ fn api_settings(flags: &mut Flags, peer_scheme: &'static str) -> Result<Settings
 }
 
 /// The compaction by age, and the number of revisions to keep.
-fn compaction(flags: &mut Flags) -> Result<(Compaction, Option<u64>)> {
+fn compaction(flags: &mut Flags, warnings: &mut Vec<String>) -> Result<(Compaction, Option<u64>)> {
     let retention: String = flags.take("auto-compaction-retention")?.unwrap_or_else(|| "0".to_owned());
     let by_age = |keep: Duration| Compaction { every: keep.min(COMPACTION_INTERVAL_MAX), keep };
     match flags.take::<String>("auto-compaction-mode")?.as_deref() {
@@ -147,11 +185,36 @@ fn compaction(flags: &mut Flags) -> Result<(Compaction, Option<u64>)> {
                 .map_err(|why| anyhow!("--auto-compaction-retention: {why}"))?;
             Ok((by_age(keep), None))
         }
+        // etcd takes a duration's nanoseconds for the number of revisions.
+        Some("revision") if retention.parse::<u64>().is_err() && api_duration::flag::duration(&retention).is_ok() => {
+            warnings.push(format!(
+                "--auto-compaction-retention={retention} is no number of revisions: nothing is compacted"
+            ));
+            Ok((by_age(Duration::ZERO), None))
+        }
         Some("revision") => {
             let revisions: u64 =
                 retention.parse().context("--auto-compaction-retention must be a number of revisions")?;
             Ok((by_age(Duration::ZERO), (revisions > 0).then_some(revisions)))
         }
         Some(other) => bail!("--auto-compaction-mode must be periodic or revision, not {other:?}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_that_etcd_accepts_get_a_warning() {
+        let line = "--enable-v2 --max-request-bytes=104857600 --heartbeat-interval=2000 --election-timeout=20000 \
+            --auto-compaction-mode=revision --auto-compaction-retention=5m";
+        let flags = Flags::parse(&line.split(' ').map(Into::into).collect::<Vec<_>>()).unwrap();
+        let mut warnings = Vec::new();
+        let config = Config::read(flags, &mut warnings).unwrap();
+        assert_eq!(config.api.request_bytes_max, 32 << 20);
+        assert_eq!(config.timing.heartbeat, Duration::from_secs(1));
+        assert_eq!(config.kept_revisions, None);
+        assert_eq!(warnings.len(), 4, "{warnings:?}");
     }
 }

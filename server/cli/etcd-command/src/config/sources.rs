@@ -1,5 +1,6 @@
 //! The sources of etcd's configuration (flags, variables, a file), and what becomes of each of its flags.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -27,28 +28,37 @@ const IGNORED: &str = "snapshot-count snapshot-catchup-entries max-snapshots max
 const IGNORED_PREFIXES: &str = "experimental- backend- grpc-keepalive- socket- raft- log- warning- compaction- distributed-tracing- discovery- proxy-";
 
 /// Flags that must not be ignored, each with its harmless value and the alternative.
-const REFUSED: [(&str, &str, &str); 9] = [
+const REFUSED: [(&str, &str, &str); 8] = [
     ("host-whitelist", "*", "use TLS or passwords"),
     ("ca-file", "", "use --trusted-ca-file"),
     ("peer-ca-file", "", "use --peer-trusted-ca-file"),
     ("discovery", "", "list the members in --initial-cluster"),
     ("discovery-srv", "", "list the members in --initial-cluster"),
     ("discovery-endpoints", "", "list the members in --initial-cluster"),
-    ("enable-v2", "false", "only the v3 API is served, and v2 keys are not moved"),
     ("experimental-enable-v2v3", "", "only the v3 API is served"),
     ("proxy", "off", "connect clients to the members"),
 ];
 
+/// The sections of the configuration file that configure TLS.
+const SECURITY_SECTIONS: [&str; 2] = ["client-transport-security", "peer-transport-security"];
+
+const OWN_FLAGS_HELP: &str = "Trireme adds these flags:
+  --check               Only report whether this member can move in. Safe beside the running etcd
+  --memory-budget SIZE  Store size at which writes that grow it are refused, such as 512Mi [env: TRIREME_MEMORY_BUDGET]";
+
 pub(crate) fn help() -> String {
     let flags: Vec<&str> = SUPPORTED.split(' ').collect();
     format!(
-        "These flags work as in etcd. Its others get a warning, or an error if ignoring them is unsafe.\n  --{}",
+        "{OWN_FLAGS_HELP}\n\nThese flags work as in etcd. Its others get a warning, or an error if ignoring them is unsafe.\n  --{}",
         flags.join("\n  --")
     )
 }
 
 /// Parses the command line.
 pub(crate) fn command_line(words: &[OsString]) -> Result<Flags> {
+    if let Some(command @ ("grpc-proxy" | "gateway")) = words.first().and_then(|word| word.to_str()) {
+        bail!("Trireme has no `{command}`: keep etcd's binary for it, or connect clients to the members");
+    }
     let mut joined: Vec<OsString> = Vec::new();
     for word in words {
         // Alone, neither an empty word nor a negative number is read as a value.
@@ -76,15 +86,21 @@ pub(crate) struct Sources {
 impl Sources {
     /// As in etcd, a configuration file replaces flags and variables. A flag replaces its variable.
     pub(crate) fn merge(mut line: Flags, environment: impl Iterator<Item = (OsString, OsString)>) -> Result<Self> {
+        let mut merged = Self::default();
         let mut variables = Flags::default();
         for (variable, value) in environment {
+            if variable == "TRIREME_MEMORY_BUDGET" {
+                merged.flags.push("memory-budget", &value.to_string_lossy());
+            }
             let name =
                 variable.to_string_lossy().strip_prefix("ETCD_").map(|name| name.to_lowercase().replace('_', "-"));
             if let Some(name) = name.filter(|name| !line.has(name)) {
                 variables.push(&name, value.to_str().with_context(|| format!("{variable:?} is not UTF-8"))?);
             }
         }
-        let mut merged = Self::default();
+        if let Some(budget) = line.take::<String>("memory-budget")? {
+            merged.flags.push("memory-budget", &budget);
+        }
         if let Some(path) = line.take::<String>("config-file")?.or(variables.take("config-file")?) {
             for (name, _) in line.into_rest().into_iter().chain(variables.into_rest()) {
                 merged.warnings.push(format!("--{name} and its variable are ignored beside a configuration file"));
@@ -111,7 +127,7 @@ impl Sources {
         let stable_name = name.trim_start_matches("experimental-");
         if let Some((_, harmless, advice)) = REFUSED.iter().find(|(refused, ..)| *refused == name) {
             ensure!(value.is_empty() || value.eq_ignore_ascii_case(harmless), "--{name} is not supported: {advice}");
-        } else if SUPPORTED.split(' ').any(|known| known == stable_name) {
+        } else if name == "enable-v2" || SUPPORTED.split(' ').any(|known| known == stable_name) {
             // The last value counts, also of a list.
             self.flags.take_list(stable_name);
             self.flags.push(stable_name, value);
@@ -128,10 +144,22 @@ impl Sources {
     fn add_file(&mut self, yaml: &[u8]) -> Result<()> {
         let parsed = api_schema::parse::yaml(yaml).map_err(|error| anyhow!("{error}"))?;
         let settings: Option<Map<String, Value>> = serde_json::from_str(&parsed.value.to_string())?;
-        for (key, value) in settings.unwrap_or_default() {
+        let mut settings = fold_case(settings.unwrap_or_default())?;
+        // etcd reads TLS settings only from these sections, so they come last and overrule the top level.
+        let security = SECURITY_SECTIONS.map(|name| settings.remove_entry(name));
+        for (key, value) in settings.into_iter().chain(security.into_iter().flatten()) {
             match value {
+                // etcd also reads the names of its Go fields, and these can restrict certificates.
+                _ if matches!(&*key, "clienttlsinfo" | "peertlsinfo" | "hostwhitelist") => {
+                    bail!("{key} is not supported: use {}, or flags", SECURITY_SECTIONS.join(" and "));
+                }
+                _ if key.ends_with("peer-skip-client-san-verification") => {
+                    self.warnings.push(format!(
+                        "{key} is ignored, as in etcd: set skip-client-san-verification in peer-transport-security"
+                    ));
+                }
                 Value::Object(section) => {
-                    for (inner, value) in section {
+                    for (inner, value) in fold_case(section)? {
                         self.add_setting(&flag_in_section(&key, &inner), &value)?;
                     }
                 }
@@ -158,6 +186,15 @@ impl Sources {
     }
 }
 
+/// The mapping with its keys in lower case: etcd matches them in any case.
+fn fold_case(mapping: Map<String, Value>) -> Result<BTreeMap<String, Value>> {
+    let mut folded = BTreeMap::new();
+    for (key, value) in mapping {
+        ensure!(folded.insert(key.to_uppercase().to_lowercase(), value).is_none(), "{key} is set twice");
+    }
+    Ok(folded)
+}
+
 /// The flag for a key in a section of the configuration file.
 fn flag_in_section(section: &str, key: &str) -> String {
     match (section.strip_suffix("-transport-security"), key) {
@@ -182,7 +219,7 @@ mod tests {
             ("--wal-dir  --quota-backend-bytes -1", "name=variable; wal-dir=; quota-backend-bytes=-1"),
             (
                 "--name flag --snapshot-count=5 --enable-v2=false",
-                "name=flag; --snapshot-count has no effect in Trireme",
+                "name=flag; enable-v2=false; --snapshot-count has no effect in Trireme",
             ),
             ("--experimental-watch-progress-notify-interval=5s", "name=variable; watch-progress-notify-interval=5s"),
             ("--host-whitelist=a", "--host-whitelist is not supported: use TLS or passwords"),
@@ -200,5 +237,21 @@ mod tests {
         let file = "client-transport-security: {client-cert-auth: true}\npeer-transport-security: {allowed-cn: [a, b], key-file: k}\nwal-dir:";
         sources.add_file(file.as_bytes()).unwrap();
         assert_eq!(text(sources), "client-cert-auth=true; peer-cert-allowed-cn=a,b; peer-key-file=k");
+    }
+
+    #[test]
+    fn a_file_that_is_closed_in_etcd_is_closed() {
+        for (file, expected) in [
+            ("Client-Transport-Security: {Trusted-CA-File: ca}", "trusted-ca-file=ca"),
+            ("client-transport-security: {trusted-ca-file: ca}\ntrusted-ca-file: ''", "trusted-ca-file=ca"),
+            ("client-transport-security: {<<: {trusted-ca-file: ca}}", "trusted-ca-file=ca"),
+            ("client-transport-security: {Trusted-CA-File: ca, trusted-ca-file: ''}", "trusted-ca-file is set twice"),
+            ("ClientTLSInfo: {CRLFile: revoked}", "clienttlsinfo is not supported"),
+            ("peer-skip-client-san-verification: true", "peer-skip-client-san-verification is ignored"),
+        ] {
+            let mut sources = Sources::default();
+            let found = sources.add_file(file.as_bytes()).map_or_else(|error| error.to_string(), |()| text(sources));
+            assert!(found.starts_with(expected), "{file}: {found}");
+        }
     }
 }

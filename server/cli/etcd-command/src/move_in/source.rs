@@ -1,5 +1,6 @@
 //! The data directory of a stopped etcd member. It is only read.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read;
 
@@ -8,16 +9,17 @@ use raft_backup::etcd::Backend;
 use raft_backup::etcd::wal::{Entry, Wal};
 use serde::{Deserialize, Serialize};
 
+use super::membership;
+use super::v2_store::V2Store;
 use crate::config::Config;
 use crate::config::cluster::short_hash;
 use crate::config::url::Url;
+use crate::conversion::{Origin, Plan, Stage};
 
 pub(crate) const REMEDY: &str = "Start etcd again on all members, write any key, stop them with SIGTERM, and retry";
 
 /// etcd's database, below the data directory.
-const DATABASE: &str = "member/snap/db";
-/// The [`Source`] in JSON, below the data directory.
-const RECORD: &str = "trireme-source.json";
+pub(crate) const DATABASE: &str = "member/snap/db";
 /// Covers both of bbolt's meta pages at the largest page size. Every start of etcd changes them.
 const FINGERPRINT_BYTES: u64 = 128 << 10;
 
@@ -25,9 +27,29 @@ const FINGERPRINT_BYTES: u64 = 128 << 10;
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Source {
     pub(crate) position: Position,
-    fingerprint: u64,
+    pub(super) fingerprint: u64,
     /// Signs users' tokens, if this member's data are chosen.
     token_key: [u8; 32],
+    #[serde(default)]
+    pub(crate) progress: Progress,
+}
+
+/// How far the conversion is: the stored form of the changing fields of [`Origin`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    replaces: Option<String>,
+    pub(crate) vote: Option<(u64, u64)>,
+    source: Option<(u64, u64)>,
+    founders: BTreeMap<u64, u64>,
+    pub(super) is_superseded: bool,
+    pub(crate) is_set_aside: bool,
+}
+
+impl Progress {
+    pub(crate) fn set_plan(&mut self, plan: &Plan) {
+        self.source = Some(plan.source);
+        self.founders.clone_from(&plan.founders);
+    }
 }
 
 /// How far an etcd member got.
@@ -43,6 +65,8 @@ pub(crate) struct Position {
     pub(crate) members: Vec<EtcdMember>,
     /// A random number that tells this move from another.
     pub(crate) nonce: u64,
+    /// The digest of the database, if it was restored from a snapshot and etcd has not written since.
+    pub(crate) snapshot: Option<u64>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -52,62 +76,74 @@ pub(crate) struct EtcdMember {
     pub(crate) address: String,
 }
 
-/// A member in etcd's JSON.
-#[derive(Deserialize)]
-struct StoredMember {
-    id: u64,
-    #[serde(default)]
-    name: String,
-    #[serde(rename = "peerURLs")]
-    urls: Vec<String>,
-    #[serde(default, rename = "isLearner")]
-    is_learner: bool,
-}
-
 /// All that a store is made of.
 pub(crate) struct EtcdData {
+    pub(crate) members: Vec<EtcdMember>,
     pub(crate) database: File,
     pub(crate) tail: Vec<Entry>,
     pub(crate) token_key: Vec<u8>,
 }
 
 impl Position {
-    /// The beginning of the id of every cluster that comes from this etcd cluster.
-    pub(crate) fn cluster_prefix(&self) -> String {
-        format!("etcd-{:x}-", self.cluster_id)
+    pub(crate) fn origin(&self, progress: &Progress) -> Origin {
+        Origin {
+            cluster_id: self.cluster_id,
+            member_id: self.member_id,
+            members: self.members.iter().map(|member| (member.id, member.address.clone())).collect(),
+            last: self.last,
+            applied: self.applied,
+            nonce: self.nonce,
+            snapshot: self.snapshot,
+            replaces: progress.replaces.clone(),
+            vote: progress.vote,
+            plan: progress.source.map(|source| Plan { source, founders: progress.founders.clone() }),
+            stage: match progress {
+                Progress { is_set_aside: true, .. } => Stage::SetAside,
+                Progress { is_superseded: true, .. } => Stage::Superseded,
+                _ => Stage::Recorded,
+            },
+        }
     }
 
-    pub(crate) fn member_ids(&self) -> impl Iterator<Item = u64> {
-        self.members.iter().map(|member| member.id)
-    }
-
-    fn read(database: &File, config: &Config) -> Result<Self> {
+    /// Fails if the data cannot move in.
+    pub(crate) fn read(database: &File, config: &Config) -> Result<Self> {
         let backend = Backend::open(database)?;
         ensure!(
             !backend.has_alarm()?,
-            "an alarm is raised: start etcd again, remove its cause, and run `etcdctl alarm disarm`"
+            "an alarm is raised: while etcd runs, remove its cause and run `etcdctl alarm disarm`"
         );
         let applied = backend.applied_index()?;
-        let wal = read_wal(config, applied)?;
-        let parse = |rows: &[Vec<u8>]| {
-            rows.iter().map(|row| serde_json::from_slice(row)).collect::<Result<Vec<StoredMember>, _>>()
-        };
-        // A restore by etcd 3.4 leaves the members only in the log.
-        let lists = [parse(&backend.members()?)?, parse(&wal.first_members)?];
-        let stored = lists.into_iter().find(|list| list.iter().any(|member| member.id == wal.member_id));
-        let mut members = Vec::new();
-        for StoredMember { id, name, urls, is_learner } in
-            stored.context("this member is not in its cluster: use `etcdutl snapshot restore`")?
-        {
-            ensure!(
-                !is_learner || config.forces_new_cluster,
-                "member {id:x} is a learner: start etcd again, and promote or remove it"
-            );
-            let address = Url::parse(urls.first().map_or("", String::as_str))?.address;
-            // To the store, a member without a name has not joined.
-            members.push(EtcdMember { id, name: if name.is_empty() { format!("{id:x}") } else { name }, address });
+        let mut wal = read_wal(config, applied, applied)?;
+        let mut v2_store = None;
+        if wal.is_restored() {
+            v2_store = Some(V2Store::default());
+        } else if backend.cluster_version()?.is_none_or(|version| version < (3, 6)) {
+            v2_store = Some(V2Store::read(&config.data_dir.join("member/snap"), wal.last.1)?);
         }
-        members.sort_by_key(|member| member.id);
+        if let Some(store) = &v2_store {
+            wal = read_wal(config, applied, store.index)?;
+            ensure!(
+                !config.enables_v2 || !(store.has_keys() || wal.has_v2_writes),
+                "clients use the v2 API, which Trireme does not serve: move them and their keys to v3, and remove --enable-v2"
+            );
+        }
+
+        let stored = membership::replay(&backend.members()?, v2_store.as_ref(), &wal)?;
+        ensure!(
+            stored.contains_key(&wal.member_id),
+            "this member is not in its cluster: use `etcdutl snapshot restore`"
+        );
+        let mut members = Vec::new();
+        for (id, member) in stored {
+            ensure!(
+                !member.is_learner || config.forces_new_cluster,
+                "member {id:x} is a learner: promote or remove it while etcd runs"
+            );
+            let address = Url::parse(member.urls().first().map_or("", String::as_str))?.address;
+            // To the store, a member without a name has not joined.
+            let name = if member.name.is_empty() { format!("{id:x}") } else { member.name };
+            members.push(EtcdMember { id, name, address });
+        }
         Ok(Self {
             cluster_id: wal.cluster_id,
             member_id: wal.member_id,
@@ -115,52 +151,53 @@ impl Position {
             applied,
             members,
             nonce: rand::random(),
+            snapshot: wal.is_restored().then(|| backend.digest()).transpose()?,
         })
     }
 }
 
 impl Source {
-    /// Looks for etcd's data. It fails when etcd has run beside the store, because then each may have writes that the other lacks.
-    pub(crate) fn find(config: &Config) -> Result<Option<Self>> {
-        let store = config.store_dir();
-        let has_log = fs::read_dir(&config.wal_dir)
-            .is_ok_and(|files| files.flatten().any(|file| file.path().extension().is_some_and(|it| it == "wal")));
-        if !config.data_dir.join(DATABASE).try_exists()? && (!has_log || store.exists()) {
-            return Ok(None);
+    /// Reads data that appear for the first time, beside a store of the cluster `replaces` if any.
+    pub(super) fn inspect(
+        database: &File,
+        fingerprint: u64,
+        replaces: Option<String>,
+        config: &Config,
+    ) -> Result<Self> {
+        let progress = Progress { replaces, ..Progress::default() };
+        Ok(Self { position: Position::read(database, config)?, fingerprint, token_key: rand::random(), progress })
+    }
+
+    /// With `--force-new-cluster` it has no other members.
+    pub(crate) fn origin(&self, config: &Config) -> Origin {
+        let mut origin = self.position.origin(&self.progress);
+        if config.forces_new_cluster {
+            origin.members.retain(|id, _| *id == self.position.member_id);
         }
-        let (database, fingerprint) = open_database(config)?;
-        let record = config.data_dir.join(RECORD);
-        let known = fs::read(&record).ok().and_then(|text| serde_json::from_slice::<Self>(&text).ok());
-        if let Some(known) = known.filter(|known| known.fingerprint == fingerprint) {
-            return Ok(Some(known));
-        }
-        ensure!(
-            !store.exists(),
-            "etcd has run in {} after Trireme, so each may have writes that the other lacks. On every member, move `member` out \
-             of it to keep Trireme's data, or `trireme` to keep etcd's",
-            config.data_dir.display()
-        );
-        let position = Position::read(&database, config)
-            .with_context(|| format!("reading etcd's data in {}", config.data_dir.display()))?;
-        let source = Self { position, fingerprint, token_key: rand::random() };
-        trireme_pki::write_private(&record, &serde_json::to_vec(&source)?)?;
-        File::open(&config.data_dir)?.sync_all()?;
-        Ok(Some(source))
+        origin
     }
 
     pub(crate) fn read(&self, config: &Config) -> Result<EtcdData> {
         let (database, fingerprint) = open_database(config)?;
-        let wal = read_wal(config, self.position.applied)?;
+        let wal = read_wal(config, self.position.applied, self.position.applied)?;
         ensure!(
             fingerprint == self.fingerprint && wal.last == self.position.last,
             "etcd's data have changed. {REMEDY}"
         );
-        Ok(EtcdData { database, tail: wal.tail, token_key: self.token_key.to_vec() })
+        // Restored members each convert their own copy, and their stores must be equal. The first login draws the key.
+        let token_key = if self.position.snapshot.is_some() { Vec::new() } else { self.token_key.to_vec() };
+        Ok(EtcdData { members: self.position.members.clone(), database, tail: wal.tail, token_key })
     }
 }
 
-fn read_wal(config: &Config, applied: u64) -> Result<Wal> {
-    Wal::read(&config.wal_dir, applied).map_err(|error| {
+/// Whether etcd has left a log.
+pub(crate) fn has_log(config: &Config) -> bool {
+    fs::read_dir(&config.wal_dir)
+        .is_ok_and(|files| files.flatten().any(|file| file.path().extension().is_some_and(|it| it == "wal")))
+}
+
+pub(crate) fn read_wal(config: &Config, applied: u64, members_at: u64) -> Result<Wal> {
+    Wal::read(&config.wal_dir, applied, members_at).map_err(|error| {
         anyhow!(
             "{}: {error}. Acknowledged writes may be missing. {REMEDY}; or use `etcdutl snapshot restore`",
             config.wal_dir.display()
@@ -169,7 +206,7 @@ fn read_wal(config: &Config, applied: u64) -> Result<Wal> {
 }
 
 /// The database, locked against etcd, and its fingerprint.
-fn open_database(config: &Config) -> Result<(File, u64)> {
+pub(super) fn open_database(config: &Config) -> Result<(File, u64)> {
     let path = config.data_dir.join(DATABASE);
     let file = File::open(&path).with_context(|| format!("opening {}", path.display()))?;
     file.try_lock_shared().with_context(|| format!("{} is in use: stop etcd first", path.display()))?;

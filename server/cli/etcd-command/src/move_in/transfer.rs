@@ -43,7 +43,7 @@ fn chunks(bytes: u64) -> impl Iterator<Item = (u64, Vec<u8>)> {
 
 pub(crate) async fn send(source: Source, config: Arc<Config>, stream: &mut dyn PeerIo) -> Result<()> {
     let nonce = source.position.nonce;
-    let EtcdData { database, tail, token_key } = spawn_blocking(move || source.read(&config)).await??;
+    let EtcdData { database, tail, token_key, .. } = spawn_blocking(move || source.read(&config)).await??;
     let database_bytes = database.metadata()?.len();
     let header = Header { nonce, database_bytes, token_key, tail }.encode_to_vec();
     let mut digest = Context::new(&SHA256);
@@ -61,7 +61,7 @@ pub(crate) async fn send(source: Source, config: Arc<Config>, stream: &mut dyn P
 }
 
 /// Receives the data at `position`. The database goes into a file without a name in `directory`.
-pub(crate) async fn receive(mut stream: Box<dyn PeerIo>, position: &Position, directory: &Path) -> Result<EtcdData> {
+pub(crate) async fn receive(mut stream: Box<dyn PeerIo>, position: Position, directory: &Path) -> Result<EtcdData> {
     let header_bytes = timeout(STALL_LIMIT, stream.read_u64()).await??;
     let mut digest = Context::new(&SHA256);
     let mut copy = async |bytes: u64, to: &mut dyn Write| -> Result<()> {
@@ -83,5 +83,5 @@ pub(crate) async fn receive(mut stream: Box<dyn PeerIo>, position: &Position, di
     let mut expected = [0; SHA256_OUTPUT_LEN];
     timeout(STALL_LIMIT, stream.read_exact(&mut expected)).await??;
     ensure!(digest.finish().as_ref() == expected, "the checksum is wrong");
-    Ok(EtcdData { database, tail, token_key })
+    Ok(EtcdData { members: position.members, database, tail, token_key })
 }

@@ -62,7 +62,7 @@ impl EtcdApi {
     pub(crate) async fn txn(&self, request: pb::TxnRequest, deadline: Instant) -> Result<pb::TxnResponse, Status> {
         validation::txn(&request, self.settings.txn_ops_max)?;
         check_size(&request, self.settings.request_bytes_max)?;
-        let txn = requests::txn(&request)?;
+        let txn = requests::txn(&request, &|| self.store.snapshot().compacted() > 0)?;
         if txn.is_read_only() {
             let newest = read_only_txn::max_revision(&txn);
             let snapshot = self.latest_for(newest, validation::is_serializable(&request), deadline).await?;

@@ -72,7 +72,8 @@ fn sort(order: SortOrder, target: SortTarget) -> Sort {
 ///
 /// # Errors
 /// When a compare has an unknown target or result.
-pub(crate) fn txn(request: &pb::TxnRequest) -> Result<Txn, Status> {
+pub(crate) fn txn(request: &pb::TxnRequest, is_compacted: &dyn Fn() -> bool) -> Result<Txn, Status> {
+    let op = |request| op(request, is_compacted);
     Ok(Txn {
         compares: request.compare.iter().map(compare).collect::<Result<_, _>>()?,
         then: request.success.iter().map(op).collect::<Result<_, _>>()?,
@@ -80,14 +81,17 @@ pub(crate) fn txn(request: &pb::TxnRequest) -> Result<Txn, Status> {
     })
 }
 
-fn op(op: &pb::RequestOp) -> Result<Op, Status> {
+fn op(op: &pb::RequestOp, is_compacted: &dyn Fn() -> bool) -> Result<Op, Status> {
     Ok(match op.request.as_ref().ok_or(Status::KEY_NOT_FOUND)? {
         // As in etcd: a range request of its own reads the latest state, but one in a transaction fails as compacted.
-        Request::RequestRange(request) if request.revision < 0 => return Err(Status::COMPACTED),
+        // Before the first compaction, etcd's oldest revision is -1.
+        Request::RequestRange(request) if request.revision < -1 || (request.revision == -1 && is_compacted()) => {
+            return Err(Status::COMPACTED);
+        }
         Request::RequestRange(request) => Op::Range(range(request)),
         Request::RequestPut(request) => Op::Put(put(request.clone())),
         Request::RequestDeleteRange(request) => Op::Delete(delete(request.clone())),
-        Request::RequestTxn(request) => Op::Txn(txn(request)?),
+        Request::RequestTxn(request) => Op::Txn(txn(request, is_compacted)?),
     })
 }
 

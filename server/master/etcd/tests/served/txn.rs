@@ -111,3 +111,27 @@ async fn invalid_operation_fails_the_whole_txn() {
     check(all(vec![pb::RequestOp { request: None }]), Status::KEY_NOT_FOUND).await;
     check(all((0..129).map(|index| put(&format!("k{index}"), "")).collect()), Status::TOO_MANY_OPS).await;
 }
+
+#[tokio::test]
+async fn a_deletion_to_the_last_key_may_cover_a_put() {
+    let server = TestServer::new();
+    let request = pb::DeleteRangeRequest { key: key("a"), range_end: key("\0"), ..Default::default() };
+    let clear = pb::RequestOp { request: Some(Request::RequestDeleteRange(request)) };
+    run(&server, all(vec![put("b", "old")])).await.unwrap();
+    run(&server, all(vec![put("c", "gone"), clear, put("b", "new")])).await.unwrap();
+    run(&server, all(vec![put("b", "later")])).await.unwrap();
+    for (name, revision, expected) in [("b", 2, "[old]"), ("b", 3, "[new]"), ("c", 3, "[]"), ("c", 0, "[]")] {
+        let found = said(&run(&server, all(vec![get(name, revision)])).await.unwrap());
+        assert!(found.contains(expected), "{name} at {revision}: {found}");
+    }
+}
+
+#[tokio::test]
+async fn revision_minus_one_is_the_latest_until_a_compaction() {
+    let server = TestServer::new();
+    run(&server, all(vec![put("a", "1")])).await.unwrap();
+    assert!(said(&run(&server, all(vec![get("a", -1)])).await.unwrap()).contains("[1]"));
+    let compaction = pb::CompactionRequest { revision: 2, ..Default::default() };
+    server.call::<pb::CompactionResponse>("/etcdserverpb.KV/Compact", compaction).await.unwrap();
+    assert_eq!(run(&server, all(vec![get("a", -1)])).await.unwrap_err(), failed(&Status::COMPACTED));
+}
