@@ -12,7 +12,7 @@ use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 use raft_backup::Version;
 use raft_backup::etcd::wal::Entry;
-use raft_state::{Command, CommandId, SequencedCommand, Snapshot, State};
+use raft_state::{Command, CommandId, Outcome, Refusal, SequencedCommand, Snapshot, State};
 
 use crate::auth::{Access, read_users};
 use crate::kv::requests;
@@ -39,7 +39,9 @@ pub enum ReplayError {
     #[error("the database's users cannot be loaded")]
     Users,
     /// Only etcd can apply the entry with this index.
-    #[error("log entry {0} is not in the database, and changes users or alarms, or may have been denied")]
+    #[error(
+        "log entry {0} is not in the database, and changes users, alarms or one key twice, or may have been denied"
+    )]
     Entry(u64),
 }
 
@@ -62,7 +64,12 @@ pub fn replay(state: &mut State, entries: &[Entry]) -> Result<Vec<Version>, Repl
         let commands = commands(entry, &users, &state.snapshot()).ok_or(ReplayError::Entry(entry.index))?;
         for command in commands {
             let sequenced = SequencedCommand { id: CommandId { boot: 1, sequence }, low_water: sequence - 1, command };
-            versions.extend(state.apply(&[sequenced]).delta.records);
+            let applied = state.apply(&[sequenced]);
+            // etcd has changed a key twice in one revision, which the store cannot.
+            if matches!(applied.outcomes[..], [Outcome::Refused(Refusal::DuplicateKey)]) {
+                return Err(ReplayError::Entry(entry.index));
+            }
+            versions.extend(applied.delta.records);
         }
     }
     Ok(versions)

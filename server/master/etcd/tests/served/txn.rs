@@ -113,14 +113,14 @@ async fn invalid_operation_fails_the_whole_txn() {
 }
 
 #[tokio::test]
-async fn a_deletion_to_the_last_key_may_cover_a_put() {
+async fn a_deletion_to_the_last_key_may_precede_a_new_key() {
     let server = TestServer::new();
     let request = pb::DeleteRangeRequest { key: key("a"), range_end: key("\0"), ..Default::default() };
     let clear = pb::RequestOp { request: Some(Request::RequestDeleteRange(request)) };
     run(&server, all(vec![put("b", "old")])).await.unwrap();
-    run(&server, all(vec![put("c", "gone"), clear, put("b", "new")])).await.unwrap();
-    run(&server, all(vec![put("b", "later")])).await.unwrap();
-    for (name, revision, expected) in [("b", 2, "[old]"), ("b", 3, "[new]"), ("c", 3, "[]"), ("c", 0, "[]")] {
+    run(&server, all(vec![clear.clone(), put("c", "new")])).await.unwrap();
+    assert_eq!(run(&server, all(vec![clear, put("c", "twice")])).await.unwrap_err(), failed(&Status::DUPLICATE_KEY));
+    for (name, revision, expected) in [("b", 2, "[old]"), ("b", 0, "[]"), ("c", 0, "[new]")] {
         let found = said(&run(&server, all(vec![get(name, revision)])).await.unwrap());
         assert!(found.contains(expected), "{name} at {revision}: {found}");
     }
