@@ -1,5 +1,7 @@
 //! The binary in etcd's place: moving in, members, and users' own certificates.
 
+mod runbooks;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
@@ -44,15 +46,29 @@ impl Site {
         format!("{}://127.0.0.1:{}", self.scheme, self.ports.base() + offset)
     }
 
-    fn start(&self, binary: &Path, index: u16, size: u16, flags: &str) -> Member {
+    fn initial_cluster(&self, size: u16) -> String {
+        (0..size).map(|other| format!("m{other}={}", self.url(other + 10))).collect::<Vec<_>>().join(",")
+    }
+
+    fn command(&self, binary: &Path, index: u16, size: u16, flags: &str) -> Command {
         let [client, peer] = [index, index + 10].map(|offset| self.url(offset));
-        let cluster = (0..size).map(|other| format!("m{other}={}", self.url(other + 10))).collect::<Vec<_>>().join(",");
+        let cluster = self.initial_cluster(size);
         let line = format!(
             "--name m{index} --listen-client-urls {client} --advertise-client-urls {client} --listen-peer-urls {peer} \
              --initial-advertise-peer-urls {peer} --initial-cluster {cluster} --bcrypt-cost 4 {flags}"
         );
+        let mut command = Command::new(binary);
+        command.current_dir(&self.dir).args(line.split_whitespace());
+        command
+    }
+
+    fn start(&self, binary: &Path, index: u16, size: u16, flags: &str) -> Member {
         let log = fs::File::create(self.dir.path().join(format!("m{index}.log"))).unwrap();
-        Member(Command::new(binary).current_dir(&self.dir).args(line.split_whitespace()).stderr(log).spawn().unwrap())
+        Member(self.command(binary, index, size, flags).stderr(log).spawn().unwrap())
+    }
+
+    fn path(&self, index: u16, name: &str) -> PathBuf {
+        self.dir.path().join(format!("m{index}.etcd/{name}"))
     }
 
     fn log(&self, index: u16) -> String {
@@ -138,25 +154,33 @@ fn moving_in_keeps_every_acknowledged_write() {
     };
     let before = history(1);
     drop(rest);
-    let database = || fs::read(site.dir.path().join("m1.etcd/member/snap/db")).unwrap();
-    let untouched = database();
+    let untouched = fs::read(site.path(1, "member/snap/db")).unwrap();
 
     let members = start(&site.trireme);
     assert_eq!(history(0), before);
     assert!(site.ctl(0, "get a").unwrap_err().contains("user name is empty"));
     root(1, &format!("lease revoke {lease}"));
     assert_eq!(root(2, "get a z"), "a\n3\n");
+    for index in 0..3 {
+        site.wait_for_log(index, "etcd's files are kept in");
+    }
     drop(members);
     let members = start(&site.trireme);
     assert_eq!(root(0, "get a z"), "a\n3\n");
     drop(members);
-    assert!(database() == untouched);
+    assert!(fs::read(site.path(1, "member.before-trireme/snap/db")).unwrap() == untouched);
 
+    for index in 0..3 {
+        let _refused = site.start(&stock, index, 3, "");
+        site.wait_for_log(index, "member/snap: file exists");
+        fs::remove_dir_all(site.path(index, "member")).unwrap();
+        fs::rename(site.path(index, "member.before-trireme"), site.path(index, "member")).unwrap();
+    }
     let members = start(&stock);
     assert_eq!(history(1), before);
     drop(members);
     let _refused = site.start(&site.trireme, 1, 3, "");
-    site.wait_for_log(1, "etcd has run in m1.etcd after Trireme");
+    site.wait_for_log(1, "may each have writes that the other lacks");
 }
 
 #[test]
@@ -243,6 +267,25 @@ fn auto_tls_needs_no_certificates() {
     site.wait_for_log(0, "ready to serve client requests");
     site.retry(0, "--cacert m0.etcd/trireme-tls/client.crt put a 1");
     assert_eq!(site.retry(1, "--cacert m1.etcd/trireme-tls/client.crt get a"), "a\n1\n");
+}
+
+/// m1 lacks its saved URL, as a directory of 0.3.0 does.
+#[test]
+fn peer_tls_outlasts_the_initial_flags() {
+    let Some(site) = Site::new("https") else { return };
+    let run = |flags: &str| {
+        let _members =
+            [0, 1].map(|index| site.start(&site.trireme, index, 2, &format!("--auto-tls --peer-auto-tls {flags}")));
+        for index in [0, 1] {
+            site.wait_for_log(index, "ready to serve client requests");
+        }
+        [0, 1].map(|index| site.retry(index, &format!("--cacert m{index}.etcd/trireme-tls/client.crt member list")))
+    };
+    run("");
+    fs::remove_file(site.path(1, "trireme-peer-url")).unwrap();
+    for list in run("--initial-cluster= --initial-advertise-peer-urls=") {
+        assert!(list.contains(&site.url(10)) && list.contains(&site.url(11)), "{list}");
+    }
 }
 
 /// etcdctl's watch requires a leader, and ends when a member says that there is none.
