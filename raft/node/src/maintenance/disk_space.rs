@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::context::Context;
 use crate::environment::faults::Faults;
 use crate::environment::simulation::run_blocking;
+use crate::maintenance::write_refusal::CurrentRefusal;
 
 /// Interval between checks. Meanwhile a fast disk writes a quarter of the reserve at most.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
@@ -49,7 +50,12 @@ impl DiskSpace {
     }
 
     /// Checks for as long as the member runs.
-    pub(crate) async fn watch(self: Arc<Self>, context: Context, faults: Option<Arc<Faults>>) {
+    pub(crate) async fn watch(
+        self: Arc<Self>,
+        context: Context,
+        faults: Option<Arc<Faults>>,
+        refusal: Arc<CurrentRefusal>,
+    ) {
         let id = context.id();
         let Context { mut applied, status, .. } = context;
         let mut ticks = tokio::time::interval(CHECK_EVERY);
@@ -75,6 +81,7 @@ impl DiskSpace {
             let Some(free) = free else { continue };
             let (before, now) = (self.free(), classify(self.free(), free, self.reserve_bytes));
             self.free.store(now as u8, Ordering::Relaxed);
+            refusal.set_disk_critical(now == FreeSpace::Critical);
             match (before, now) {
                 (FreeSpace::Enough, FreeSpace::Low | FreeSpace::Critical) => {
                     tracing::error!(free, reserve = self.reserve_bytes, "the disk is nearly full");

@@ -44,13 +44,14 @@ pub(crate) fn responder(
 ) -> Arc<HashResponder> {
     let config = &context.config;
     let disk_space = Arc::new(DiskSpace::new(&config.data_dir, config.limits.reserve_bytes));
-    tokio::spawn(disk_space.clone().watch(context.clone(), faults));
+    let write_refusal = Arc::default();
+    tokio::spawn(disk_space.clone().watch(context.clone(), faults, Arc::clone(&write_refusal)));
     Arc::new(HashResponder {
         pending,
         metrics: context.metrics.clone(),
         hash_history,
         disk_space,
-        write_refusal: Arc::default(),
+        write_refusal,
         applied: context.applied.clone(),
         fence: Fence::new(&config.data_dir, context.exit.clone()),
         levels: Arc::new(FeatureLevels::new(config.level, context.applied.clone())),

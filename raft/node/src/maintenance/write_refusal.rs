@@ -1,10 +1,11 @@
 //! Write refusals: the leader tells all members when writes must be refused, because disks are full or the states have
 //! diverged.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use raft_state::store::WriteRefusal;
+use raft_state::store::{RefusalReason, WriteRefusal};
 use raft_state::txn::{Op, Txn};
 use raft_state::{Action, Command};
 use tokio::sync::Notify;
@@ -13,11 +14,17 @@ use tokio::time::Instant;
 /// A refusal counts for so long after the leader last repeated it: another leader may lift it.
 const VALID_FOR: Duration = Duration::from_secs(2);
 
+const NODE_LEASES: &[u8] = b"/registry/coordination.k8s.io/leases/kube-node-lease/";
+/// Several times the size of a node's Lease, so that no other use of the exemption drains the disk's reserve.
+const NODE_LEASE_BYTES_MAX: usize = 4 << 10;
+
 /// The write refusal that the leader sent last.
 #[derive(Debug, Default)]
 pub(crate) struct CurrentRefusal {
     last: Mutex<Option<(WriteRefusal, Instant)>>,
     changed: Notify,
+    /// Whether this member's own disk has too little space even for the Leases of nodes.
+    is_disk_critical: AtomicBool,
 }
 
 impl CurrentRefusal {
@@ -30,6 +37,10 @@ impl CurrentRefusal {
         }
     }
 
+    pub(crate) fn set_disk_critical(&self, is_critical: bool) {
+        self.is_disk_critical.store(is_critical, Ordering::Relaxed);
+    }
+
     /// Waits until the leader says something else. For one caller.
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
@@ -40,10 +51,20 @@ impl CurrentRefusal {
         self.last.lock().as_ref().filter(|(_, at)| at.elapsed() < VALID_FOR).map(|(refusal, _)| refusal.clone())
     }
 
-    /// Why these commands are refused. Those that free space are accepted.
+    /// Why these commands are refused. Those that free space are accepted, and on a nearly full disk the Leases of nodes.
     pub(crate) fn check(&self, commands: &[Command]) -> Option<WriteRefusal> {
-        self.current().filter(|_| !commands.iter().all(frees_space))
+        let refusal = self.current()?;
+        let takes_leases = refusal.reason == RefusalReason::NoSpace && !self.is_disk_critical.load(Ordering::Relaxed);
+        let is_accepted = |command| frees_space(command) || (takes_leases && renews_node_lease(command));
+        (!commands.iter().all(is_accepted)).then_some(refusal)
     }
+}
+
+/// A node that cannot renew its Lease stops its pods that have a failover time, and a full store could not replace them.
+fn renews_node_lease(command: &Command) -> bool {
+    let Command::Object(object) = command.unattributed() else { return false };
+    object.key.starts_with(NODE_LEASES)
+        && matches!(&object.action, Action::Put(lease) if lease.len() <= NODE_LEASE_BYTES_MAX)
 }
 
 /// Whether a command needs no more space, or so little that it is accepted all the same.
@@ -75,9 +96,8 @@ fn has_no_put(txn: &Txn) -> bool {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use raft_state::store::RefusalReason;
     use raft_state::txn::{Delete, Put};
-    use raft_state::{KeyRange, RangeEnd};
+    use raft_state::{Expect, KeyRange, ObjectCommand, Payload, RangeEnd};
 
     use super::*;
 
@@ -104,5 +124,31 @@ mod tests {
         assert_eq!(refusal.check(&[txn(vec![delete]), txn(vec![put(b"k")])]), Some(full));
         refusal.set(None);
         check(Command::LeaseGrant { id: 1, ttl_s: 5 }, true);
+    }
+
+    #[test]
+    fn nodes_renew_their_leases_on_a_nearly_full_disk() {
+        for (reason, namespace, bytes, is_accepted) in [
+            (RefusalReason::NoSpace, "kube-node-lease", 900, true),
+            (RefusalReason::NoSpace, "kube-node-lease", 9000, false),
+            (RefusalReason::NoSpace, "kube-node-lease-2", 900, false),
+            (RefusalReason::Diverged, "kube-node-lease", 900, false),
+        ] {
+            let refusal = CurrentRefusal::default();
+            refusal.set(Some(WriteRefusal { reason, message: String::new() }));
+            let renewal = Command::Object(ObjectCommand {
+                key: format!("/registry/coordination.k8s.io/leases/{namespace}/n1").into(),
+                epoch: None,
+                expect: Expect::At(1),
+                action: Action::Put(Payload::Object { json: vec![b' '; bytes].into(), splice_at: 0 }),
+            });
+            assert_eq!(
+                refusal.check(std::slice::from_ref(&renewal)).is_none(),
+                is_accepted,
+                "{reason:?} {namespace} {bytes}"
+            );
+            refusal.set_disk_critical(true);
+            assert!(refusal.check(&[renewal]).is_some());
+        }
     }
 }
