@@ -13,8 +13,6 @@ const MASK: &str = "redacted";
 /// Fields of a Secret, a list, a Status and an operation of a JSON patch that hold no data.
 const PLAIN_FIELDS: [&str; 10] =
     ["apiVersion", "kind", "type", "immutable", "status", "reason", "code", "op", "path", "from"];
-/// The copy of a manifest that `kubectl apply` keeps.
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// A text that may quote an object of a kind.
 pub(crate) fn quote(kind: &Kind, text: impl ToString) -> String {
@@ -28,7 +26,8 @@ pub(crate) fn syntax(kind: &Kind, error: ParseError) -> ParseError {
     if kind.sealed { ParseError::Yaml(format!("invalid JSON or YAML: {REDACTED}")) } else { error }
 }
 
-/// Masks the values in a Secret, a list of them, or a patch of one. Keys, types and metadata stay.
+/// Masks the values in a Secret, a list of them, or a patch of one. Keys, types and metadata stay, but for the values of
+/// annotations: kubectl, kapp and other tools keep a copy of the manifest there.
 pub(crate) fn mask(document: &mut Value) {
     match document {
         Value::Array(items) => items.iter_mut().for_each(mask),
@@ -36,10 +35,7 @@ pub(crate) fn mask(document: &mut Value) {
             for (name, value) in fields.iter_mut() {
                 match name.as_str() {
                     "items" => mask(value),
-                    "metadata" => {
-                        let copy = value.get_mut("annotations").and_then(|all| all.get_mut(LAST_APPLIED));
-                        copy.into_iter().for_each(mask_all);
-                    }
+                    "metadata" => value.get_mut("annotations").into_iter().for_each(mask_all),
                     name if PLAIN_FIELDS.contains(&name) => {}
                     _ => mask_all(value),
                 }

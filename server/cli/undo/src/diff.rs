@@ -31,13 +31,14 @@ fn without_bookkeeping(object: &Value) -> Value {
     object
 }
 
-/// The lines that show an update: `- field: old` and `+ field: new`. The values of a Secret are left out.
+/// The lines that show an update: `- field: old` and `+ field: new`. The values of a Secret are left out, and so are
+/// those of its annotations, where tools keep copies.
 pub fn lines(key: &Key, before: &Value, after: &Value, with_status: bool) -> Vec<String> {
     let [before, after] = [before, after].map(|it| if with_status { without_bookkeeping(it) } else { intent(it) });
     let mut lines = Vec::new();
     walk("", &before, &after, &mut |path, old, new| match (old.as_str(), new.as_str()) {
         _ if path.ends_with(LAST_APPLIED) => {}
-        _ if key.is("secrets") && path.starts_with("data.") => {
+        _ if key.is("secrets") && (path.starts_with("data.") || path.starts_with("metadata.annotations.")) => {
             lines.extend(sides(old, new).map(|(sign, _)| format!("{sign} {path}: (hidden)")));
         }
         (Some(old), Some(new)) if old.contains('\n') || new.contains('\n') => {
@@ -227,7 +228,7 @@ mod tests {
     #[test]
     fn a_diff_names_fields_and_has_no_noise() {
         let noise = |n: u8| json!({"resourceVersion": n, "managedFields": [n], "annotations": {(LAST_APPLIED): n}});
-        let cases: [(&str, Value, Value, &[&str]); 7] = [
+        let cases: [(&str, Value, Value, &[&str]); 8] = [
             ("pods", json!({"metadata": noise(1), "status": {"a": 1}}), json!({"metadata": noise(2)}), &[]),
             (
                 "pods",
@@ -250,6 +251,12 @@ mod tests {
             ("pods", json!({"args": ["a"]}), json!({"args": ["b"]}), &["- args: [\"a\"]", "+ args: [\"b\"]"]),
             ("configmaps", json!({"f": "a\nb\nc\nd\n"}), json!({"f": "a\nc\nx\nd\n"}), &["  f:", "-   b", "+   x"]),
             ("secrets", json!({}), json!({"data": {"key": "c2VjcmV0"}}), &["+ data.key: (hidden)"]),
+            (
+                "secrets",
+                json!({}),
+                json!({"metadata": {"annotations": {"copy": "c2VjcmV0"}}}),
+                &["+ metadata.annotations.copy: (hidden)"],
+            ),
         ];
         for (resource, before, after, expected) in cases {
             assert_eq!(lines(&Key::core(resource, "", ""), &before, &after, false), expected, "{before} {after}");

@@ -28,6 +28,7 @@ function linesOf(item, object, withStatus) {
   const shown = { ...object, metadata: { ...metadata, annotations } };
   if (!Object.keys(annotations).length) delete shown.metadata.annotations;
   if (!withStatus) delete shown.status;
+  if (item.resource === "secrets" && !item.group) for (const key of Object.keys(annotations)) annotations[key] = "hidden";
   if (item.resource === "secrets" && !item.group && object.data) {
     const mask = ([key, value]) => [key, object === item.object && value !== (item.previous.data?.[key] ?? value) ? "hidden and changed" : "hidden"];
     shown.data = Object.fromEntries(Object.entries(object.data).map(mask));

@@ -21,7 +21,8 @@ async fn audited() -> (Server, Arc<Events>) {
     let policy = "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: RequestResponse}]}";
     let audit = Audit { policy: Arc::new(policy.parse().unwrap()), log: Some(events.clone()), webhook: None };
     let server = server(|access| access.audit = Some(audit)).await;
-    let annotations = json!({"kubectl.kubernetes.io/last-applied-configuration": r#"{"stringData":{"k":"canary?"}}"#});
+    let copy = r#"{"stringData":{"k":"canary?"}}"#;
+    let annotations = json!({"kubectl.kubernetes.io/last-applied-configuration": copy, "kapp.k14s.io/original": copy});
     let secret = json!({"metadata": {"name": "s", "annotations": annotations}, "stringData": {"k": "canary?"}});
     server.post(SECRETS, &secret).await.ok();
     (server, events)
