@@ -1,5 +1,6 @@
 //! `trireme snapshot recovery-key`: prints the one secret that a restore needs besides the backups.
 
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -40,10 +41,7 @@ pub(super) fn read(path: &Path) -> Result<(Keyring, ClusterFiles)> {
     let files = if path.is_dir() {
         collect(path)?
     } else {
-        let text = if path == "-" { std::io::read_to_string(std::io::stdin()) } else { std::fs::read_to_string(path) };
-        let text = text.with_context(|| format!("reading the recovery key {}", path.display()))?;
-        let parsed = ClusterFiles::parse(text.as_bytes());
-        parsed.unwrap_or_else(|| ClusterFiles { tls: [(SECRETS_KEY.to_owned(), text)].into(), ..Default::default() })
+        read_saved(path).with_context(|| format!("reading the recovery key {}", path.display()))?
     };
     let keyring = match Keyring::parse(files.tls.get(SECRETS_KEY).map_or("", String::as_str), SECRETS_KEY) {
         Err(error) if error.is::<KmsError>() => return Err(error),
@@ -52,4 +50,52 @@ pub(super) fn read(path: &Path) -> Result<(Keyring, ClusterFiles)> {
     let keyring = keyring
         .with_context(|| format!("wrong key: {} is neither a recovery key nor a secrets.key", path.display()))?;
     Ok((keyring, files))
+}
+
+fn read_saved(path: &Path) -> Result<ClusterFiles> {
+    let mut bytes = Vec::new();
+    if path == "-" {
+        std::io::stdin().read_to_end(&mut bytes)?;
+    } else {
+        bytes = std::fs::read(path)?;
+    }
+    parse_saved(&bytes)
+}
+
+/// Undoes what editors, mail and password managers do to a text: another encoding, no-break spaces, and wrapped lines.
+fn parse_saved(bytes: &[u8]) -> Result<ClusterFiles> {
+    let text = api_schema::yaml::decode(bytes).map_err(anyhow::Error::msg)?;
+    if let Some(files) = ClusterFiles::parse(text.as_bytes()) {
+        return Ok(files);
+    }
+    let text = text.replace('\u{a0}', " ");
+    if !text.contains("\"tls\"") {
+        return Ok(ClusterFiles { tls: [(SECRETS_KEY.to_owned(), text)].into(), ..Default::default() });
+    }
+    // JSON escapes the line breaks in its strings, so all others can go.
+    ClusterFiles::parse(text.replace(['\r', '\n'], "").as_bytes())
+        .context("this copy is incomplete or damaged; copy it again, from its first { to its last }")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_survives_editors_and_pasting() {
+        let key =
+            ClusterFiles { tls: [(SECRETS_KEY.to_owned(), "1 abcdef\n".to_owned())].into(), ..Default::default() };
+        let text = format!("{:#}\n", api_json::to_value(&key).unwrap());
+        let marked = format!("\u{feff}{text}");
+        for saved in [
+            marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            marked.into_bytes(),
+            text.replace(' ', "\u{a0}").into_bytes(),
+            text.replace("abc", "abc\r\n").into_bytes(),
+            "\u{feff}1 abcdef\n".into(),
+        ] {
+            assert_eq!(parse_saved(&saved).unwrap().tls, key.tls);
+        }
+        assert!(parse_saved(&text.as_bytes()[..text.len() - 3]).is_err());
+    }
 }
