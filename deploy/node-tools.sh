@@ -5,7 +5,7 @@ set -euo pipefail
 folder=$(realpath -m "$1")
 [ -d "$folder/bin" ] && exit
 command -v apt-get >/dev/null || { echo "this machine has no apt-get; please install containerd, runc and nftables" >&2; exit 1; }
-packages=(containerd runc nftables libnftables1 libnftnl11 libjansson4 libxtables12 libmnl0 libedit2 libbsd0)
+packages=(containerd runc nftables libnftables1 libnftnl11 libjansson4 libxtables12 libmnl0 libedit2 libbsd0 libmd0 libgmp10 libtinfo6)
 mkdir -p "$folder"
 work=$(mktemp -d "$folder/work.XXXXXX")
 trap 'rm -rf "$work"' EXIT

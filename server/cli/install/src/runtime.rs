@@ -17,9 +17,12 @@ const PROGRAMS: [(&str, &str); 4] =
 /// The oldest nft with which the node's rules were loaded.
 const NFT_MIN: [u32; 3] = [0, 9, 8];
 
+/// A new Ubuntu machine updates itself, and holds dpkg's lock for minutes.
+const APT_LOCK_WAIT: &str = "--option=DPkg::Lock::Timeout=600";
+
 /// How a package manager installs, and how it removes packages that no other needs.
 const MANAGERS: [(&[&str], &[&str]); 3] = [
-    (&["apt-get", "install", "--yes", "--no-install-recommends"], &["dpkg", "--purge"]),
+    (&["apt-get", "install", "--yes", "--no-install-recommends", APT_LOCK_WAIT], &["dpkg", "--purge"]),
     (&["dnf", "install", "--assumeyes"], &["rpm", "--erase"]),
     (&["zypper", "--non-interactive", "install"], &["rpm", "--erase"]),
 ];

@@ -41,8 +41,10 @@ pub async fn machine_problems(flags: &Flags) -> Vec<String> {
     }
     for controller in ["cpu", "memory", "pids"] {
         match Cgroups::new(&flags.cgroup_root).hierarchy(controller) {
-            None => problems
-                .push(format!("the cgroup controller {controller} is missing: boot with cgroup_enable={controller}")),
+            None => problems.push(format!(
+                "the cgroup controller {controller} is missing: boot with cgroup_enable={controller} \
+                 (on a Raspberry Pi, add that to the line in /boot/firmware/cmdline.txt)"
+            )),
             Some(path) if privileged && rustix::fs::access(&path, Access::WRITE_OK).is_err() => {
                 problems.push(format!("{0} is read-only: mount -o remount,rw,bind {0}", path.display()));
             }
