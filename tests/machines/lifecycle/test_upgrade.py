@@ -6,6 +6,10 @@ NEW = "/var/lib/new"
 # The master does not start with the new binary.
 OBSTACLE = """mkdir -p /run/systemd/system/trireme-server.service.d; cd /run/systemd/system/trireme-server.service.d
 printf '[Service]\\nExecStartPre=cmp --silent /usr/local/bin/trireme /media/trireme/trireme\\n' >test.conf; systemctl daemon-reload"""
+REFUSING_NFT = f"""#!/bin/sh
+if [ "$*" = "-f -" ] && [ "$(stat -c %s /usr/local/bin/trireme)" = "$(stat -c %s {NEW})" ]; then exit 1; fi
+exec "$0.real" "$@"
+"""
 RUNNING = "for pid in $(pgrep -f '^/usr/local/bin/trireme (server|agent)'); do stat -Lc %s /proc/$pid/exe; done"
 
 
@@ -61,4 +65,12 @@ class Upgrade(InstallationCase):
         self.on("m1", f"systemd-run --unit=command /usr/local/bin/trireme upgrade --timeout=20s {NEW}")
         self.passes("m1", "grep 'has not confirmed.*It runs its previous binary again' /var/lib/trireme-upgrade/state.json")
         self.on("m1", "cmp /usr/local/bin/trireme /media/trireme/trireme; kubectl get pod web")
+        self.assertEqual(self.upgraded(), [])
+
+    def test_a_machine_goes_back_when_its_new_rules_are_refused(self) -> None:
+        self.power_on("m1")
+        self.install()
+        self.on("m1", f"cp /media/trireme/trireme {NEW}; echo >>{NEW}")
+        self.on("m1", "cd /usr/local/lib/trireme/runtime/bin; cp nft nft.real; cat >new; chmod +x new; mv new nft", REFUSING_NFT)
+        self.fails("m1", f"trireme upgrade --timeout=30s {NEW}", "network does not work", "It runs its previous binary again")
         self.assertEqual(self.upgraded(), [])

@@ -3,10 +3,11 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use api_json::json;
 use api_kube::{Client, Options};
 use api_types::View;
+use api_types::coordination::Lease;
 use api_types::core::Node;
 use trireme_pki::{CertifiedKey, Subject};
 
@@ -36,11 +37,14 @@ pub async fn install(steps: &Steps, args: &Args, installation: &Installation, is
         Some(text) => token.map_or_else(|| text.clone(), |token| with_token(&text, &token)),
     };
     let has_changed = units::write(steps, units::NODE, Path::new(NODE_SETTINGS), text.as_bytes(), 0o600)?;
+    let previous_agent = units::main_pid(units::NODE);
+    let restarted_us = trireme_process::clock::now_us();
     units::start(steps, units::NODE, &runtime::unit_settings(), is_upgrade || has_changed)?;
     if steps.is_dry_run {
         return Ok(());
     }
     let client = Client::new(installation.node_access()?)?;
+    let is_restarted = units::main_pid(units::NODE) != previous_agent;
     let takes_pods = async || {
         let node = Node::from_json(client.get(&format!("/api/v1/nodes/{name}")).await?);
         let conditions = node.status().conditions();
@@ -53,12 +57,25 @@ pub async fn install(steps: &Steps, args: &Args, installation: &Installation, is
             node.spec().taints().iter().all(|it| it.key() != "node.kubernetes.io/not-ready"),
             "the node is tainted"
         );
+        if is_restarted {
+            check_restarted_agent(&client, name, restarted_us).await?;
+        }
         Ok(())
     };
     wait_until(args.timeout, takes_pods).await.map_err(|error| units::with_log(units::NODE, &error))?;
     if installation.is_master {
         wait_until(args.timeout, async || add_labels(steps, installation).await).await.context("labelling the Node")?;
     }
+    Ok(())
+}
+
+/// The Node may still be Ready from the previous agent. The new one must show that it runs the network and renews the Lease.
+async fn check_restarted_agent(client: &Client, name: &str, restarted_us: i64) -> Result<()> {
+    if let Some(problem) = server_network::restart_problem()? {
+        bail!("the node's network does not work: {problem}");
+    }
+    let lease = client.get(&format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}")).await?;
+    ensure!(Lease::of(&lease).spec().renew_time().us() >= Some(restarted_us), "the node has not renewed its Lease");
     Ok(())
 }
 

@@ -58,6 +58,9 @@ impl Network {
                 // At the first start since the boot the node is not ready before its network is.
                 cni::install::disable(&options.cni_dirs)?;
             }
+            if !known.is_empty() {
+                session::record_restart_problem("the agent has not loaded its rules yet");
+            }
             let ((sender, cluster_dns), mut tasks) = (watch::channel(known), JoinSet::new());
             tasks.spawn(session::supervise(options, sender));
             Ok(Self { cluster_dns, _tasks: tasks })
@@ -69,6 +72,15 @@ impl Network {
         let addresses = self.cluster_dns.clone();
         Box::new(move || addresses.borrow().clone())
     }
+}
+
+/// Why the restarted agent of this machine has not loaded its rules or started its DNS server. Its Node stays Ready meanwhile, because
+/// the earlier rules still serve the pods.
+///
+/// # Errors
+/// When the agent's record cannot be read.
+pub fn restart_problem() -> Result<Option<String>> {
+    run_dir::load(run_dir::RESTART_PROBLEM)
 }
 
 /// Removes the tables, links, routes and files of an agent that has stopped, and nothing else.

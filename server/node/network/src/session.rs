@@ -38,8 +38,22 @@ pub async fn supervise(options: Options, cluster_dns: watch::Sender<Vec<IpAddr>>
             contain_future(Part::Network, Box::pin(session)).await.unwrap_or_else(|panic| Err(panic.into()))
         {
             tracing::error!("restarting the node's network: {error:#}");
+            update_restart_problem(&error);
         }
         sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// A full `/run` must not stop the node, so a failure is only logged.
+pub fn record_restart_problem(problem: &str) {
+    if let Err(error) = run_dir::save(run_dir::RESTART_PROBLEM, &problem) {
+        tracing::warn!("{error:#}");
+    }
+}
+
+fn update_restart_problem(error: &anyhow::Error) {
+    if run_dir::path(run_dir::RESTART_PROBLEM).exists() {
+        record_restart_problem(&format!("{error:#}"));
     }
 }
 
@@ -107,6 +121,7 @@ impl<'a> Session<'a> {
             if let Err(error) = committed.and_then(|()| self.publish()) {
                 // The rules in force stay, and so does the DNS.
                 tracing::error!("the node's network is out of date: {error:#}");
+                update_restart_problem(&error);
                 sleep(RETRY_PAUSE).await;
             }
         }
@@ -173,7 +188,7 @@ impl<'a> Session<'a> {
             run_dir::save(run_dir::CLUSTER_DNS, &addresses)?;
             self.cluster_dns.send_replace(addresses);
         }
-        if std::mem::replace(&mut self.is_installed, true) {
+        if self.is_installed {
             return Ok(());
         }
         // The first rules have loaded the kernel's module.
@@ -184,7 +199,8 @@ impl<'a> Session<'a> {
             cni::install::install(&self.options.cni_dirs)?;
             tracing::info!(subnets = ?self.state.node.subnets, "the pod network is ready");
         }
-        Ok(())
+        self.is_installed = true;
+        Ok(run_dir::unless_missing(std::fs::remove_file(run_dir::path(run_dir::RESTART_PROBLEM)))?)
     }
 }
 

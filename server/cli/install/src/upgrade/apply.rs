@@ -138,8 +138,15 @@ async fn go_back(steps: &Steps, installation: &Installation, order: &Order) -> S
     }
 }
 
+/// The highest level that a known master reports: this machine's own may be the one that fails.
 async fn cluster_level(installation: &Installation) -> Option<u32> {
-    let client = Client::new(master::access(vec![installation.api().to_string()]).ok()?).ok()?;
+    let known = trireme_agent::known_masters::read(&installation.node_tls_dir());
+    let masters = [installation.api().to_string()].into_iter().chain(installation.join.clone()).chain(known);
+    futures::future::join_all(masters.map(reported_level)).await.into_iter().flatten().max()
+}
+
+async fn reported_level(address: String) -> Option<u32> {
+    let client = Client::new(master::access(vec![address]).ok()?).ok()?;
     let answer = tokio::time::timeout(REPORT_LIMIT, client.get(report::PATH)).await.ok()?.ok()?;
     api_json::from_value::<MasterReport>(answer).ok().map(|report| report.cluster_level)
 }
