@@ -1,4 +1,7 @@
-"""Small machines' faults: a clock that starts in 1970, and a disk whose syncs take ten seconds. Needs a binary that is not static."""
+"""Small machines' faults: a clock that starts in 1970 or next year, and a disk whose syncs take ten seconds.
+
+Needs a binary that is not static.
+"""
 
 import time
 from pathlib import Path
@@ -41,6 +44,17 @@ class Faults(InstallationCase):
         self.passes("m1", f"curl --fail --max-time 1 {self.web}")
         self.passes("m1", "kubectl wait node m1 --for=condition=Ready --timeout=0; kubectl logs web")
         self.assertEqual(self.on("m1", files), before)
+
+    def test_a_machine_that_started_a_year_ahead_serves_when_its_clock_is_set(self) -> None:
+        self.power_on("m1")
+        self.install()
+        self.preload("m1", next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")), FAKETIME)
+        self.on("m1", "echo +400d >/etc/clock; systemctl restart trireme-server; systemctl restart trireme-node")
+        for certificate in ("/etc/trireme/tls/apiserver.crt", "/var/lib/kubelet/pki/m1.crt"):
+            self.passes("m1", f"openssl x509 -in {certificate} -noout -checkend {401 * 86400}")
+        self.on("m1", "echo +0 >/etc/clock")
+        self.passes("m1", "kubectl run after --image=a.example.test/nginx:1")
+        self.passes("m1", "kubectl wait pod after --for=condition=Ready --timeout=0; kubectl logs after")
 
     def test_a_single_master_outlasts_slow_syncs(self):
         self.power_on("m1")
