@@ -4,8 +4,11 @@
 //! a table of [`Rule`]s turns that into a [`Decision`]. `raft/node` carries decisions out, and `tests/model_check` explores the same code.
 //! `docs/internals/admission.md` has the fault model and the diagram.
 //!
+//! In etcd's place, [`conversion`] first decides which data directory the process opens.
+//!
 //! Peers are known by their addresses, of any type `A`.
 
+pub mod conversion;
 mod decision;
 mod facts;
 mod machine;

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use futures::{StreamExt, stream};
+use raft_admission::conversion::{self, Answers, Decision};
 use raft_node::Keyring;
 use tokio::time::sleep;
 
 use crate::config::Config;
-use crate::conversion::{self, Answers, Decision};
 use crate::move_in::data_dir::DataDir;
 use crate::move_in::{store, transfer};
 use crate::peer_port::{ASK_DATA, PeerPort};

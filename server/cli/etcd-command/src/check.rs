@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use futures::future::join_all;
+use raft_admission::conversion::Refusal;
 use raft_backup::etcd::Backend;
 use raft_node::Limits;
 use raft_state::State;
@@ -21,7 +22,6 @@ use trireme_pki::keyring::Keyring;
 use trireme_process::say;
 
 use crate::config::Config;
-use crate::conversion::Refusal;
 use crate::move_in::source::{self, DATABASE, EtcdMember, Position};
 use crate::tls;
 

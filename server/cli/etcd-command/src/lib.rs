@@ -7,7 +7,6 @@ mod background;
 mod bootstrap;
 mod check;
 mod config;
-mod conversion;
 mod move_in;
 mod peer_port;
 mod report;

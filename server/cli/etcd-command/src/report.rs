@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
+use raft_admission::conversion::{ListedMember, PeerState};
 use raft_state::store::{Member, MemberKind, StoreStatus};
 use serde::{Deserialize, Serialize};
 
-use crate::conversion::{ListedMember, PeerState};
 use crate::move_in::source::{Position, Progress, Source};
 
 #[derive(Debug, Serialize, Deserialize)]

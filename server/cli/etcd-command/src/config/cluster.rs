@@ -5,12 +5,12 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
+use raft_admission::conversion::InitialFlags;
 use raft_state::store::Member;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use trireme_envtest::Flags;
 
 use super::url::Url;
-use crate::conversion::InitialFlags;
 
 pub(super) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 /// The file in the data directory with the latest advertised peer URL.

@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
+use raft_admission::conversion::{Directory, ListedMember, Origin, Stage, StoreId};
 use raft_node::Identity;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::source::{self, DATABASE, Progress, Source};
 use crate::config::Config;
-use crate::conversion::{Directory, ListedMember, Origin, Stage, StoreId};
 
 /// The [`Source`] in JSON.
 const RECORD: &str = "trireme-source.json";

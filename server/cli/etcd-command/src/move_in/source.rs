@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::Read;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use raft_admission::conversion::{Origin, Plan, Stage};
 use raft_backup::etcd::Backend;
 use raft_backup::etcd::wal::{Entry, Wal};
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,6 @@ use super::v2_store::V2Store;
 use crate::config::Config;
 use crate::config::cluster::short_hash;
 use crate::config::url::Url;
-use crate::conversion::{Origin, Plan, Stage};
 
 pub(crate) const REMEDY: &str = "Start etcd again on all members, write any key, stop them with SIGTERM, and retry";
 

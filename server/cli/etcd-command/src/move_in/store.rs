@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::{io, mem};
 
 use anyhow::{Result, anyhow, ensure};
+use raft_admission::conversion::{Origin, Plan};
 use raft_backup::etcd::Backend;
 use raft_log::StateStore;
 use raft_node::{Identity, Keyring, RestoredState};
@@ -14,7 +15,6 @@ use raft_state::{Payload, Scalars, State, StateDelta, VersionRecord};
 
 use super::source::{EtcdData, EtcdMember, REMEDY};
 use crate::config::Config;
-use crate::conversion::{Origin, Plan};
 
 /// The keys and values of one write to the store: a quarter of its write buffer.
 const BATCH_BYTES: usize = 1 << 20;
