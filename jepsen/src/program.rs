@@ -76,6 +76,7 @@ pub async fn run(
         faults: Default::default(),
         timeline: Default::default(),
         exits: Default::default(),
+        has_removed: false.into(),
         stalls: Arc::default(),
         first_revision: 0,
         seed,

@@ -94,6 +94,7 @@ pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
         faults: Default::default(),
         timeline: Default::default(),
         exits: Default::default(),
+        has_removed: false.into(),
         stalls,
         first_revision,
         seed: plan.seed,

@@ -4,6 +4,7 @@ pub mod etcd;
 pub mod kubernetes;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -39,6 +40,8 @@ pub struct Round {
     pub timeline: Timeline,
     /// Masters that exited by themselves: when, which, how.
     pub exits: Mutex<Vec<(Duration, usize, String)>>,
+    /// Whether the further master may have been removed, which revokes its name.
+    pub has_removed: AtomicBool,
     /// Records when this machine did not run the test.
     pub stalls: Arc<StallRecorder>,
     /// The revision at which the workloads' namespace was created.
