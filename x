@@ -577,7 +577,7 @@ cmd_etcd() { ## etcd [--only PATTERN] [--jobs N]: etcd's own end-to-end tests, w
   has go || die "etcd's tests need Go 1.26 or newer"
   prepare_comparison; exec tests/suite/etcd_tests.py "$@"; }
 
-cmd_clients() { ## clients [patroni] [apiserver] [counters] [planted] [scenarios] [locks] [planted-locks] [compose]: real clients through a move from etcd and back, and through kills; needs root and Go
+cmd_clients() { ## clients [patroni] [apiserver] [runbooks] [counters] [planted] [scenarios] [locks] [planted-locks] [compose]: real clients through a move from etcd and back, and through kills; needs root and Go
   has go || die "these tests need Go 1.26 or newer"
   prepare_comparison
   compile -p trireme -p jepsen --features trireme/planted-bugs

@@ -20,6 +20,7 @@ import counters
 import locks
 import packages
 import postgres
+import runbooks
 import scenarios
 from common import run
 
@@ -27,6 +28,7 @@ from common import run
 PARTS: dict[str, tuple[Callable[[], None], Callable[[], None]]] = {
     "patroni": (postgres.install, postgres.test),
     "apiserver": (apiserver.install, apiserver.test),
+    "runbooks": (runbooks.install, runbooks.test),
     "counters": (packages.install, counters.test),
     "planted": (packages.install, counters.test_planted_bug),
     "scenarios": (scenarios.install, scenarios.test),
