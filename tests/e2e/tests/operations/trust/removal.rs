@@ -59,7 +59,7 @@ impl PeerPort {
     /// Asks for the cluster's status as member `from`; `Ok` when it is served.
     async fn ask(&self, cluster: &Cluster, stem: &str, from: u64) -> Result<Code> {
         let mut client = PeerClient::new(channel(cluster, self.address, Some(stem)).await?);
-        let header = Some(Header { protocol: 1, cluster: self.cluster.clone(), from, to: self.id });
+        let header = Some(Header { protocol: 1, cluster: self.cluster.clone(), from, to: self.id, founder_birth: 0 });
         let order = Some(peer::administer_request::Order::Status(true));
         let answer = client.administer(peer::AdministerRequest { header, timeout_ms: 5000, order }).await;
         Ok(answer.map_or_else(|status| status.code(), |_| Code::Ok))
