@@ -87,7 +87,8 @@ fn report_other_cluster(master: &str, other: &OtherCluster, findings: &mut Findi
     findings.problem(
         "lineage",
         format!("{master} has heard of {what}, from {}", other.source),
-        "decide which cluster stays, and run `systemctl disable --now trireme-server` on the masters of the other",
+        "decide which cluster stays, and run `systemctl disable --now trireme-server` on the masters of the other. \
+         Nodes that have moved to it return only after `trireme agent --reset-lineage`",
     );
 }
 
