@@ -39,6 +39,8 @@ pub struct Directory {
     pub origin: Option<Origin>,
     /// Whether `member/` exists, with etcd's data or as a placeholder.
     pub has_member_dir: bool,
+    /// Whether the placeholder shows that a store has run here, and its log is gone.
+    pub has_lost_store: bool,
     /// Whether any etcd data were ever recorded here.
     pub has_record: bool,
 }
@@ -189,7 +191,7 @@ pub enum Refusal {
     TwoHistories,
     /// etcd's members contradict each other.
     Disagreement,
-    /// The only member has lost its store.
+    /// The member has lost its store, and knows no other.
     StoreLost,
 }
 
@@ -265,19 +267,23 @@ pub fn decide(flags: &InitialFlags, directory: &Directory, answers: &Answers) ->
             open_or_replace(flags, store, answers)
         }
         (Some(store), _) => Decision::Open(store.cluster.clone()),
+        (None, None) if directory.has_lost_store => rejoin(flags, directory, answers),
         (None, None) => join_or_found(flags, answers),
         (None, Some(origin)) => match origin.stage {
             Stage::New => Decision::Record,
             Stage::Recorded if origin.snapshot.is_some() => restore(origin, answers),
             Stage::Recorded => move_in(flags, origin, answers),
-            Stage::Superseded | Stage::SetAside => match peers(flags, directory) {
-                peers if peers.is_empty() => Decision::Refuse(Refusal::StoreLost),
-                peers => {
-                    join(flags, &peers, answers, |peer| peer.is_ready).unwrap_or(Decision::Wait(Wait::Quorum(peers)))
-                }
-            },
+            Stage::Superseded | Stage::SetAside => rejoin(flags, directory, answers),
         },
     }
+}
+
+fn rejoin(flags: &InitialFlags, directory: &Directory, answers: &Answers) -> Decision {
+    let peers = peers(flags, directory);
+    if peers.is_empty() {
+        return Decision::Refuse(Refusal::StoreLost);
+    }
+    join(flags, &peers, answers, |peer| peer.is_ready).unwrap_or(Decision::Wait(Wait::Quorum(peers)))
 }
 
 fn have_answered(peers: &[String], answers: &Answers) -> bool {
@@ -451,7 +457,7 @@ impl fmt::Display for Wait {
             }
             Self::Quorum(addresses) => write!(
                 f,
-                "this member has no store, and etcd's data here were superseded: waiting for a quorum among {}. If most members \
+                "this member has no store, and no current data of etcd: waiting for a quorum among {}. If most members \
                  have lost their stores, start one that has its store with --force-new-cluster, or restore a snapshot",
                 addresses.join(", ")
             ),
@@ -475,8 +481,8 @@ impl fmt::Display for Refusal {
                  them with SIGTERM, and retry"
             }
             Self::StoreLost => {
-                "the store `trireme` is missing, and etcd's data here lack the writes since their conversion. Put the store back, \
-                 or restore a snapshot"
+                "the store `trireme` is missing. If the cluster has other members, name them in --initial-cluster to join them again. \
+                 Otherwise put the store back, restore a snapshot, or empty the whole data directory to start without data"
             }
         })
     }

@@ -14,6 +14,10 @@ use tokio::sync::watch;
 
 use crate::transport::external::ExternalTransport;
 
+/// Masters try a lost member every 100 ms. This covers a repeated SYN, and the handshakes at a round trip of 300 ms.
+const FOUNDING_DELAY: Duration = Duration::from_secs(3);
+const FOUNDING_DELAY_ON_LOOPBACK: Duration = Duration::from_millis(500);
+
 /// Everything that [`Node::start`](crate::Node::start) needs.
 #[derive(Clone)]
 pub struct NodeConfig {
@@ -179,6 +183,14 @@ pub struct Timing {
 }
 
 impl Timing {
+    /// With the founding delay for a member at this peer address.
+    #[must_use]
+    pub fn with_founding_delay(self, address: &str) -> Self {
+        let is_local = address.starts_with("localhost:")
+            || address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
+        Self { founding_delay: if is_local { FOUNDING_DELAY_ON_LOOPBACK } else { FOUNDING_DELAY }, ..self }
+    }
+
     fn check(&self) -> Result<(), String> {
         let Self { heartbeat, election, .. } = *self;
         if !(Duration::from_millis(10)..=Duration::from_secs(1)).contains(&heartbeat) {

@@ -133,7 +133,12 @@ pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<Op
 }
 
 /// Reads the identity, and completes it: a new directory draws a birth, and a restored one gets its cluster and its id. Blocks.
-fn load_identity(folder: &Path, config: &NodeConfig, log: &LogDisk, machine: &StateMachine) -> io::Result<Identity> {
+fn load_identity(
+    folder: &Path,
+    config: &NodeConfig,
+    log: &LogDisk,
+    machine: &StateMachine,
+) -> Result<Identity, OpenError> {
     // A restored cluster begins with a state and no log.
     let last = log.range().1.max(machine.applied());
     let stored = Identity::read(folder)?;
@@ -149,6 +154,11 @@ fn load_identity(folder: &Path, config: &NodeConfig, log: &LogDisk, machine: &St
     if identity.member == 0
         && let Some(last) = last
     {
+        if config.has_joined() {
+            return Err(OpenError::Fenced(
+                "it has joined with a new id, and its data directory has another member's data".to_owned(),
+            ));
+        }
         // A founder that was rebuilt has a later id than the configured one.
         let logged = latest_membership(log, position(machine.applied()).entries, last.index)?;
         let membership = logged.unwrap_or_else(|| machine.membership().membership().clone());

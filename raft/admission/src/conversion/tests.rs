@@ -53,7 +53,7 @@ fn etcd_directory(id: u64, copy: u64, snapshot: Option<u64>) -> Directory {
         stage: Stage::Recorded,
         ..Origin::default()
     };
-    Directory { store: None, origin: Some(origin), has_member_dir: true, has_record: true }
+    Directory { store: None, origin: Some(origin), has_member_dir: true, has_lost_store: false, has_record: true }
 }
 
 impl World {
@@ -296,4 +296,13 @@ fn new_etcd_data_beside_a_store_must_be_a_restore() {
         directory.origin.as_mut().unwrap().stage = Stage::New;
         assert_eq!(&decide(&flags(1), &directory, &Answers::new()), expected, "{directory:?}");
     }
+}
+
+#[test]
+fn a_founder_that_lost_its_store_founds_nothing() {
+    let directory = Directory { has_member_dir: true, has_lost_store: true, ..Directory::default() };
+    let alone = InitialFlags { peers: Vec::new(), ..flags(1) };
+    assert_eq!(decide(&alone, &directory, &Answers::new()), Decision::Refuse(Refusal::StoreLost));
+    let empty = flags(1).peers.into_iter().map(|peer| (peer, Ok(PeerState::default()))).collect();
+    assert_eq!(decide(&flags(1), &directory, &empty), Decision::Wait(Wait::Quorum(flags(1).peers)));
 }

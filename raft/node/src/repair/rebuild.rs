@@ -82,7 +82,7 @@ impl FencedFolder {
             let lock = if environment.is_some() { None } else { Some(DataFolder::lock(&path)?) };
             // A recovered cluster has another id than it was configured with.
             let identity = match Identity::read(&path) {
-                Ok(Some(known)) if !known.cluster.is_empty() => Identity { birth: configured.birth, ..known },
+                Ok(Some(known)) if known.member != 0 => Identity { birth: configured.birth, ..known },
                 _ => configured,
             };
             Ok(Self { path, lock, identity })

@@ -78,6 +78,21 @@ async fn a_member_with_only_its_identity_gets_a_new_id() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_id_never_resumes_another_members_log() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.create_one(1).await;
+    cluster.stop(1).await;
+    let mut config = cluster.config(1);
+    fs::remove_file(config.data_dir.join("identity")).unwrap();
+    config.id = 2;
+    config.initial_members.clear();
+    let joined = cluster.try_start(config.clone()).await.unwrap();
+    cluster.nodes[0] = Some(joined.clone());
+    assert_eq!((joined.id(), joined.snapshot().range(b"", None).count()), (2, 0));
+    assert!(config.data_dir.join("damaged/log").exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_foundings_with_the_same_ids_stay_apart() {
     let mut cluster = Cluster::start(3).await;
     cluster.create(1, "old").await.unwrap();

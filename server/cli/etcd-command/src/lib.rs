@@ -159,7 +159,7 @@ async fn start(config: &Config, data_dir: &DataDir, peer_port: &PeerPort) -> Res
         peers: if is_founder { Vec::new() } else { config.cluster.other_addresses() },
         tls,
         keyring,
-        timing: config.timing,
+        timing: config.timing.with_founding_delay(&config.cluster.peer_url.address),
         compaction: config.compaction,
         limits: Limits {
             proposal_bytes: limits.proposal_bytes + config.api.request_bytes_max,

@@ -85,6 +85,8 @@ impl DataDir {
             store: self.store()?,
             origin: self.source().map(|source| source.origin(&self.config)).or_else(new),
             has_member_dir: self.path("member").try_exists()?,
+            has_lost_store: fs::read_link(self.path("member/snap")).is_ok_and(|target| target == Path::new(DANGLING))
+                && !self.config.store_dir().join("log").try_exists()?,
             has_record: self.path(RECORD).try_exists()?,
         })
     }
@@ -121,7 +123,8 @@ impl DataDir {
         if self.source().is_some_and(|source| !source.progress.is_superseded) {
             self.record(|progress| progress.is_superseded = true)?;
         }
-        if self.may_close_to_etcd(&[]) {
+        // A placeholder without a store means that the store was lost, so a new member gets it only once it runs.
+        if self.may_close_to_etcd(&[]) && (self.source().is_some() || self.store()?.is_some()) {
             self.close_to_etcd();
         }
         Ok(())

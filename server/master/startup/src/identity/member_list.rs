@@ -4,7 +4,6 @@
 //! log had come (`docs/internals/admission.md`).
 
 use std::io::ErrorKind;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +15,6 @@ use raft_state::store::Store;
 
 /// The pause after a failed write: a full disk may have room again, and a read-only one must not fill the log.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
-
-/// Masters try a lost member every 100 ms. This covers a repeated SYN, and the handshakes at a round trip of 300 ms.
-const FOUNDING_DELAY: Duration = Duration::from_secs(3);
-const FOUNDING_DELAY_ON_LOOPBACK: Duration = Duration::from_millis(500);
 
 /// The file of one master.
 pub(crate) struct MemberList {
@@ -55,8 +50,7 @@ impl MemberList {
             content: Value::Null,
             data_dir: config.data_dir.clone(),
         };
-        let is_local = config.peer_address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
-        config.timing.founding_delay = if is_local { FOUNDING_DELAY_ON_LOOPBACK } else { FOUNDING_DELAY };
+        config.timing = config.timing.with_founding_delay(&config.peer_address);
 
         let cluster_id = content["clusterId"].as_str().unwrap_or_default();
         // A restored or recovered data directory belongs to a new cluster.
