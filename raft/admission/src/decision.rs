@@ -95,14 +95,15 @@ impl<A: fmt::Display> fmt::Display for Wait<A> {
         match self {
             Self::Founders(silent) => write!(
                 f,
-                "waiting for the member at {}: a cluster is founded only when all its first masters are present and empty. Start them",
+                "waiting for the member at {}: this master has no data, and must hear from all first masters whether a cluster \
+                 exists. Start them",
                 list(silent)
             ),
             Self::Cluster(members) => write!(
                 f,
                 "no majority of masters admits this member, which has no usable data: waiting for those at {}. Start them. If most \
-                 have lost their data, run `trireme cluster recover` on the one that has most. If all have, restore a backup; or to \
-                 start empty, delete all data directories and the files NAME.members",
+                 have lost their data, stop all and run `trireme cluster recover` on the one that has most. If all have, restore a \
+                 backup; or to start empty, delete all data directories and the files NAME.members",
                 list(members)
             ),
             Self::Callers => f.write_str("waiting a moment for a call from an existing cluster"),

@@ -146,7 +146,11 @@ impl<A: Clone + Default + Ord> Admission<A> {
     pub fn advance(&mut self, decision: &Decision<A>) {
         match decision {
             Decision::Wait(_) => {}
-            Decision::Join(_) => self.replies.clear(),
+            // Their cluster still exists. Each is asked for an id again after its next reply.
+            Decision::Join(members) => {
+                self.replies
+                    .extend(members.iter().map(|address| (address.clone(), Reply::Member(Testimony::default()))));
+            }
             Decision::AskAgain(births) => {
                 self.replies.clear();
                 self.births.clone_from(births);

@@ -59,6 +59,16 @@ fn a_lone_founder_listens_for_callers() {
 }
 
 #[test]
+fn a_founder_that_got_no_id_waits_for_the_cluster() {
+    let settings = Settings { founder: Some(1), founders: vec![(2, 2), (3, 3)], ..Settings::default() };
+    let mut admission = Admission::new(settings, Disk { birth: BIRTH, ..Disk::default() });
+    admission.hear(2, Reply::Empty(8));
+    admission.hear(3, Reply::Member(Testimony { is_formed: true, ..Testimony::default() }));
+    needs("join", &mut admission, &Log::default(), Decision::Join(vec![3]));
+    needs("cluster-exists", &mut admission, &Log::default(), Decision::Wait(Wait::Cluster(vec![2, 3])));
+}
+
+#[test]
 fn a_damaged_lone_member_gives_up() {
     let mut admission = opened(used());
     admission.advance(&Decision::Fence(Loss::LogDeleted));

@@ -38,6 +38,9 @@ pub(crate) async fn send_hello(peers: &Peers, member: u64, hint: &str, lane: Lan
         Err(_) => return Err(fail("no answer".to_owned())),
     };
     take_reports(peers, &answer);
+    if answer.id == 0 && (!answer.begun || answer.has_lost_log) {
+        return Err(fail("it has no usable data".to_owned()));
+    }
     // Earlier builds do not send their id. They are who the membership says, for they refuse messages to another
     // member.
     if answer.id == member || answer.id == 0 { Ok(()) } else { Err(fail(format!("member {} is there", answer.id))) }

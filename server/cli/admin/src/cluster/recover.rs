@@ -47,7 +47,8 @@ impl Recover {
         let voters = survivor.others.iter().filter(|m| m.voter).count() + usize::from(survivor.member.voter);
         if alive.len() * 2 > voters && !self.force {
             bail!(
-                "{} answer: that is a quorum, and the cluster is not lost. Start this master again; it joins them by itself",
+                "{} are running: that is a quorum. If they have their data, start this master again; it joins them by itself. \
+                 If their logs say that they have none, stop them and repeat this command",
                 alive.join(", ")
             );
         }

@@ -44,6 +44,11 @@ impl MemberList {
                 return Err(error.context(format!("{} is unreadable; if its cluster exists, {advice}", path.display())));
             }
         };
+        // A second restore of one backup has the same birth and will get the same id, but its log is new.
+        if !has_id && identity.is_some() && content["owner"]["birth"] == owner(identity.as_ref())["birth"] {
+            content["stored"] = Value::Null;
+            write_durably(&path, &format!("{content}\n"))?;
+        }
         let mut list = Self {
             path,
             configured_id: config.cluster_id.clone(),
@@ -65,10 +70,6 @@ impl MemberList {
         cluster_id.clone_into(&mut config.cluster_id);
         config.member_list.peers = api_json::from_value(content["peers"].clone())?;
         config.member_list.stored = stored_position(&content, &owner(identity.as_ref()));
-        // A directory that is restored from a backup again has the same id and birth, and a new log.
-        if config.member_list.stored == Position::default() {
-            content["stored"] = Value::Null;
-        }
         list.content = content;
         Ok(list)
     }
@@ -132,10 +133,11 @@ fn read(path: &Path) -> Result<Value> {
 }
 
 async fn write(path: PathBuf, text: String) -> Result<()> {
-    let durably = move || {
-        trireme_pki::write_public(&path, text.as_bytes())?;
-        let synced = std::fs::File::open(path.with_file_name(".")).and_then(|directory| directory.sync_all());
-        synced.with_context(|| format!("syncing the directory of {}", path.display()))
-    };
-    tokio::task::spawn_blocking(durably).await?
+    tokio::task::spawn_blocking(move || write_durably(&path, &text)).await?
+}
+
+fn write_durably(path: &Path, text: &str) -> Result<()> {
+    trireme_pki::write_public(path, text.as_bytes())?;
+    let synced = std::fs::File::open(path.with_file_name(".")).and_then(|directory| directory.sync_all());
+    synced.with_context(|| format!("syncing the directory of {}", path.display()))
 }
