@@ -481,8 +481,9 @@ impl fmt::Display for Refusal {
                  them with SIGTERM, and retry"
             }
             Self::StoreLost => {
-                "the store `trireme` is missing. If the cluster has other members, name them in --initial-cluster to join them again. \
-                 Otherwise put the store back, restore a snapshot, or empty the whole data directory to start without data"
+                "the store `trireme`, or its file `identity`, is missing. If the cluster has other members, name them in \
+                 --initial-cluster to join them again. Otherwise put it back. Failing that, move the data directory away, and \
+                 restore a snapshot or start empty"
             }
         })
     }

@@ -148,7 +148,8 @@ fn load_identity(
         // Its id is unused, and comes with the configuration.
         return Ok(Identity { cluster: identity.cluster, ..new() });
     }
-    if identity.cluster.is_empty() {
+    // A directory that has only waited for one cluster may join another.
+    if identity.cluster.is_empty() || (identity.member == 0 && config.has_joined()) {
         identity.cluster.clone_from(&config.cluster_id);
     }
     if identity.member == 0

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use raft_node::{MemberList, Position, Timing};
+use raft_node::{Identity, MemberList, Position, Timing};
 use raft_state::store::{MemberKind, Store};
 
 use crate::cluster::{Cluster, TIMEOUT, copy_folder, create, sees, wait_for};
@@ -90,6 +90,18 @@ async fn a_new_id_never_resumes_another_members_log() {
     cluster.nodes[0] = Some(joined.clone());
     assert_eq!((joined.id(), joined.snapshot().range(b"", None).count()), (2, 0));
     assert!(config.data_dir.join("damaged/log").exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_directory_that_only_waited_may_join_another_cluster() {
+    let mut cluster = Cluster::new(1);
+    let mut config = cluster.config(1);
+    fs::create_dir_all(&config.data_dir).unwrap();
+    Identity { cluster: "lost".to_owned(), member: 0, birth: 7 }.write(&config.data_dir).unwrap();
+    config.id = 2;
+    config.initial_members.clear();
+    cluster.nodes[0] = Some(cluster.try_start(config).await.unwrap());
+    assert_eq!(cluster.node(1).cluster_id(), "test");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
