@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
 use raft_admission::{Ballot, Decision, Log};
 
@@ -56,6 +57,8 @@ pub(crate) async fn run(context: Context, mut inquiry: Inquiry, fence: Fence, is
 
 /// `None` when Raft has stopped.
 async fn read_log(context: &Context) -> Option<Log<String>> {
+    // openraft logs an error for a request to a stopped core.
+    context.raft.metrics().borrow_watched().running_state.as_ref().ok()?;
     let (vote, last, membership) = read_state(&context.raft, |state| {
         (state.vote_ref().leader_id, state.log_ids.last().copied(), state.membership_state.effective().clone())
     })

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_proto::peer as pb;
-use raft_admission::{Decision, Disk, Log, Loss, Stage};
+use raft_admission::{Decision, Disk, Log, Loss, Stage, Wait};
 use raft_log::Identity;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
@@ -49,7 +49,7 @@ impl Directory {
     pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<Self, OpenError> {
         match data_folder::open(config, shared).await {
             Ok(data) => Ok(Self::Opened(Box::new(data))),
-            Err(OpenError::Fenced(why)) => Ok(Self::Fenced(FencedFolder::lock(config, shared).await?, why)),
+            Err(OpenError::Fenced(why)) => Ok(Self::Fenced(FencedFolder::lock(config).await?, why)),
             Err(error) => Err(error),
         }
     }
@@ -104,6 +104,7 @@ pub(crate) async fn identify(
     let log = directory.log(&peers);
     let begun = Instant::now();
     let mut births = None;
+    let mut has_announced = false;
     // It has just joined through the API.
     if directory.identity().member == 0 && config.has_joined() {
         inquiry.join(config.id);
@@ -126,11 +127,18 @@ pub(crate) async fn identify(
             },
         };
         match &decision {
-            Decision::Wait(_) => inquiry.listen(&peers, &log).await,
+            Decision::Wait(wait) => {
+                if let Wait::Cluster(members) = wait
+                    && !std::mem::replace(&mut has_announced, true)
+                {
+                    tracing::info!(?members, "this master has no usable data, and waits to rejoin or join the cluster");
+                }
+                inquiry.listen(&peers, &log).await;
+            }
             Decision::Found(others) => births = Some(others.clone()),
             Decision::Fence(loss) => {
                 let has_peers = !inquiry.admission.questions(&log).is_empty();
-                directory = fence(config, shared, directory, loss, has_peers).await?;
+                directory = fence(config, directory, loss, has_peers).await?;
             }
             Decision::Join(members) => {
                 let members = members.iter().map(|address| (inquiry.id_at(&log, address), address.clone())).collect();
@@ -175,20 +183,14 @@ async fn first_replies(inquiry: &mut Inquiry, peers: &Arc<Peers>, log: &Log<Stri
     None
 }
 
-async fn fence(
-    config: &NodeConfig,
-    shared: &SharedParts,
-    directory: Directory,
-    loss: &Loss,
-    has_peers: bool,
-) -> io::Result<Directory> {
+async fn fence(config: &NodeConfig, directory: Directory, loss: &Loss, has_peers: bool) -> io::Result<Directory> {
     let why = loss.to_string();
     tracing::error!("this member is fenced: {why}; it serves nothing until it has rejoined");
     let folder = match directory {
         Directory::Fenced(folder, _) => folder,
         Directory::Opened(data) => {
             data.close().await?;
-            FencedFolder::lock(config, shared).await?
+            FencedFolder::lock(config).await?
         }
     };
     // The next start finds these by itself, unless the operator has put the files right.

@@ -10,8 +10,7 @@ use std::{fs, io};
 use raft_log::{DataFolder, Error, Identity};
 
 use crate::config::NodeConfig;
-use crate::data_folder::SharedParts;
-use crate::environment::simulation::{RandomSource, run_blocking};
+use crate::environment::simulation::{RandomSource, is_simulated, run_blocking};
 use crate::fence;
 use crate::log::disk::LogDisk;
 use crate::types::LogId;
@@ -74,12 +73,11 @@ pub(crate) struct FencedFolder {
 }
 
 impl FencedFolder {
-    pub(crate) async fn lock(config: &NodeConfig, shared: &SharedParts) -> io::Result<Self> {
+    pub(crate) async fn lock(config: &NodeConfig) -> io::Result<Self> {
         let path = config.data_dir.clone();
         let configured = Identity { cluster: config.cluster_id.clone(), member: 0, birth: RandomSource.id() };
-        let environment = shared.hooks.environment.clone();
         run_blocking(move || {
-            let lock = if environment.is_some() { None } else { Some(DataFolder::lock(&path)?) };
+            let lock = if is_simulated() { None } else { Some(DataFolder::lock(&path)?) };
             // A recovered cluster has another id than it was configured with.
             let identity = match Identity::read(&path) {
                 Ok(Some(known)) if known.member != 0 => Identity { birth: configured.birth, ..known },

@@ -92,7 +92,7 @@ fn members_that_lose_their_stores_do_not_convert_again() {
     fs::rename(site.path(2, "member.before-trireme"), site.path(2, "member")).unwrap();
     let members = start(&site.trireme);
     for index in [1, 2] {
-        site.wait_for_log(index, "were superseded: waiting for a quorum");
+        site.wait_for_log(index, "no current data of etcd: waiting for a quorum");
         assert!(!site.path(index, "trireme").exists());
     }
     drop(members);
