@@ -45,6 +45,7 @@ impl Api {
     pub fn new(store: Arc<dyn Store>, config: Config) -> Arc<Self> {
         let flow_control = Arc::new(FlowControl::new(config.access.seats));
         Arc::new(Self {
+            tenants: Tenants::new(&config.memory),
             store,
             config,
             metrics: Arc::new(Metrics::new(flow_control.clone())),
@@ -58,7 +59,6 @@ impl Api {
             bootstrapped: AtomicBool::new(false),
             builtin_swagger: Arc::default(),
             quota_queues: QuotaQueues::default(),
-            tenants: Tenants::default(),
             shapes: ShapeCache::default(),
         })
     }

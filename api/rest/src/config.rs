@@ -102,6 +102,8 @@ pub struct Config {
     pub pod_ranges: Vec<IpNet>,
     /// Ports on nodes, first and last.
     pub node_ports: (u16, u16),
+    /// The memory of requests, which the other APIs of this process share.
+    pub memory: Arc<api_memory::Pool>,
     /// The longest time that a request may take.
     pub request_timeout: Duration,
     /// Whether a controller creates the account `default`. Then the API is not ready before it exists.
@@ -142,6 +144,7 @@ impl Config {
             service_ranges: Vec::new(),
             pod_ranges: Vec::new(),
             node_ports: (30_000, 32_767),
+            memory: Arc::default(),
             request_timeout: Duration::from_secs(60),
             awaits_default_account: true,
             writes_policy_status: true,

@@ -42,7 +42,7 @@ pub(crate) fn is_requested(request: &Request) -> bool {
 }
 
 pub(crate) async fn serve(
-    api: &Api,
+    api: &Arc<Api>,
     context: Context,
     route: Route<'_>,
     query: Query,
@@ -62,7 +62,7 @@ pub(crate) async fn serve(
 }
 
 struct Write<'a> {
-    api: &'a Api,
+    api: &'a Arc<Api>,
     context: Context,
     route: Route<'a>,
     method: Method,

@@ -52,6 +52,7 @@ pub use config::{Config, GIT_VERSION, HistoryOptions};
 pub use identity::Identity;
 pub use metrics::Metrics;
 pub use request::info::plain_path;
-pub use request::query::{LongQuery, ResumableWatch};
+pub use request::query::{LongQuery, PageBytes, ResumableWatch};
 pub use request::request_id;
+pub use response::list::ItemCount;
 pub use status::{Status, StatusReason, WriteFailure};

@@ -10,8 +10,8 @@ use futures::future::{MaybeDone, maybe_done};
 use raft_state::object_history::HistoryTable;
 use raft_state::store::memory_budget::MemoryUsage;
 use raft_state::store::{
-    BoxFuture, Cursor, EventBatch, Interruption, LeaseTime, PastRead, PastState, ProposeError, ReadError, ReadLevel,
-    Rejection, Store, StoreStatus, WatchError,
+    BoxFuture, Cursor, DiskReadLimit, EventBatch, Interruption, LeaseTime, PastRead, PastState, ProposeError,
+    ReadError, ReadLevel, Rejection, Store, StoreStatus, WatchError,
 };
 use raft_state::{Command, Outcome, Revision, Snapshot};
 use tokio::sync::watch;
@@ -50,6 +50,10 @@ struct QuorumCursor {
 }
 
 impl Cursor for QuorumCursor {
+    fn limit_disk_reads(&mut self, limit: Arc<dyn DiskReadLimit>) {
+        self.cursor.limit_disk_reads(limit);
+    }
+
     fn next(&mut self, max: usize) -> BoxFuture<'_, Result<EventBatch, WatchError>> {
         Box::pin(async move {
             tokio::select! {

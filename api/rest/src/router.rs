@@ -26,9 +26,10 @@ use crate::idempotency::{self, Route};
 use crate::request::header::text;
 use crate::request::query::{ResumableWatch, query_of};
 use crate::request::{Context, Query, RequestBody, Resource, info, write_options};
+use crate::response::accounted::Recipient;
 use crate::response::negotiation::{self, Accept, Encoding, ResponseFormat};
 use crate::response::table::Form;
-use crate::response::{accounted, compression, pretty, warning};
+use crate::response::{compression, pretty, warning};
 use crate::status::RefusalWarnings;
 use crate::{
     Api, Identity, Status, StatusReason, aggregation, connect, custom, discovery, handlers, healthz, subresources,
@@ -73,14 +74,13 @@ async fn serve(api: Arc<Api>, moment: Option<&str>, path: &str, request: Request
     let compresses = api.config.gates.enabled(Gate::APIResponseCompression)
         && compression::accepts_gzip(text(request.headers(), header::ACCEPT_ENCODING));
     let indents = pretty::is_wanted(&request, path);
+    let recipient = Recipient { indents, compresses, connection: request.extensions().get().cloned() };
     let route = |identity, request| dispatch(api.clone(), identity, (moment, path), accept, request);
     let mut response = filters::apply(&api, path, request, route).await;
     if let Some(RefusalWarnings(warnings)) = response.extensions_mut().remove() {
         warning::write(response.headers_mut(), &warnings);
     }
-    let response = negotiation::encode(encoding, response).await;
-    let response = if indents { pretty::indent(response) } else { response };
-    accounted::count(if compresses { compression::compress(response) } else { response })
+    recipient.deliver(negotiation::encode(encoding, response).await)
 }
 
 async fn dispatch(
@@ -117,6 +117,7 @@ async fn dispatch(
     }
     let mut query = Query::parse(query_of(&request))?;
     query.is_confirmed = request.extensions().get::<Confirmed>().is_some();
+    query.page_bytes = request.extensions().get().copied();
     query.is_resumable = query.watch && request.extensions().get::<ResumableWatch>().is_some();
     let Some(resource) = Resource::parse(path) else {
         if path == handlers::network_pods::PATH && request.method() == Method::GET {
@@ -238,7 +239,7 @@ async fn dispatch_past(
         return Err(Status::new(405, StatusReason::MethodNotAllowed, "the past cannot be changed"));
     }
     let text = query_of(&request).to_owned();
-    let query = Query::parse(&text)?;
+    let query = Query { page_bytes: request.extensions().get().copied(), ..Query::parse(&text)? };
     let past = Past::open(api, moment, &query).await?;
     let Some(resource) = Resource::parse(path) else {
         if !matches!(path.split('/').nth(1), Some("api" | "apis")) {

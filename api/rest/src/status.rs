@@ -503,6 +503,17 @@ pub(crate) fn resource(kind: &Kind) -> String {
     if kind.group.is_empty() { kind.plural.to_owned() } else { format!("{}.{}", kind.plural, kind.group) }
 }
 
+impl From<api_memory::NoRoom> for Status {
+    fn from(refusal: api_memory::NoRoom) -> Self {
+        match refusal {
+            api_memory::NoRoom::Busy => Self::too_many_requests(&format!("Too many requests: {refusal}"), Some(1)),
+            api_memory::NoRoom::TooLarge => {
+                Self::new(413, StatusReason::RequestEntityTooLarge, format!("Request entity too large: {refusal}"))
+            }
+        }
+    }
+}
+
 impl From<panic_boundary::Panic> for Status {
     fn from(panic: panic_boundary::Panic) -> Self {
         Self::internal(panic)

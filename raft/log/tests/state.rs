@@ -569,7 +569,7 @@ async fn old_revisions_are_read_by_range_and_limit() {
     ];
     for state in states.iter().filter(|state| (FLOOR..latest.revision()).contains(&state.revision())) {
         for (keys, limit) in &reads {
-            let read = PastRead { revision: state.revision(), keys: keys.clone(), limit: *limit };
+            let read = PastRead { limit: *limit, ..PastRead::of(keys.clone(), state.revision()) };
             let past = cache.read_past(&read).await.unwrap();
             let values = |of: &Snapshot| of.between(keys).take(*limit).map(|entry| entry.bytes()).collect::<Vec<_>>();
             assert_eq!(values(&past.snapshot), values(state), "{read:?}");

@@ -14,6 +14,9 @@ use crate::payload::Payload;
 use crate::store::BoxFuture;
 use crate::version_record::{RevisionKey, VersionRecord};
 
+/// The values of one [`walk_back`], which are in memory twice until they are decoded.
+const WALK_BYTES_MAX: usize = 1 << 20;
+
 /// A past change as stored: the version that it wrote, and the one that it superseded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredChange {
@@ -39,19 +42,29 @@ pub trait History: Send + Sync + 'static {
 pub type StoredVersion = (RevisionKey, VersionRecord);
 
 /// Follows each of the `later` versions back to the version that its key had at `revision`. The keys must have existed then.
-/// `None` when a version is missing, because `revision` is compacted.
+/// It ends early after a megabyte of values. `None` when a version is missing, because `revision` is compacted.
 pub fn walk_back(
     later: &[RevisionKey],
     revision: Revision,
     mut get: impl FnMut(RevisionKey) -> Option<VersionRecord>,
 ) -> Option<Vec<StoredVersion>> {
-    let walk = |mut at: RevisionKey| {
+    let mut walk = |mut at: RevisionKey| {
         while at.revision > revision {
             at = get(at)?.previous?;
         }
         Some((at, get(at)?))
     };
-    later.iter().copied().map(walk).collect()
+    let mut found = Vec::new();
+    let mut bytes = 0;
+    for at in later {
+        let (at, record) = walk(*at)?;
+        bytes += record.key.len() + record.payload.as_ref().map_or(0, Payload::len);
+        found.push((at, record));
+        if bytes >= WALK_BYTES_MAX {
+            break;
+        }
+    }
+    Some(found)
 }
 
 impl StoredChange {

@@ -31,7 +31,7 @@ pub trait Store: Send + Sync + 'static {
     /// Reads a part of the state at an exact revision. Unlike [`ReadLevel::Exact`], it need not load the old values of other keys.
     fn read_past(&self, read: PastRead, deadline: Instant) -> BoxFuture<'_, Result<PastState, ReadError>> {
         let whole = self.read(ReadLevel::Exact(read.revision), deadline);
-        Box::pin(async move { Ok(PastState { snapshot: whole.await?, count: None }) })
+        Box::pin(async move { Ok(PastState::whole(whole.await?)) })
     }
 
     /// This member's latest applied state, without waiting: for reads that may be stale (`resourceVersion=0`), and for
@@ -110,12 +110,14 @@ pub struct PastRead {
     pub keys: KeyRange,
     /// The number of keys that the caller looks at.
     pub limit: usize,
+    /// The read is cut once it has loaded this many bytes of old versions from disk.
+    pub bytes_max: usize,
 }
 
 impl PastRead {
     /// A read of a whole range.
     pub fn of(keys: KeyRange, revision: Revision) -> Self {
-        Self { revision, keys, limit: usize::MAX }
+        Self { revision, keys, limit: usize::MAX, bytes_max: usize::MAX }
     }
 }
 
@@ -126,6 +128,17 @@ pub struct PastState {
     pub snapshot: Snapshot,
     /// The number of keys that the range had. `None` when the whole range is as it was, so that the caller can count.
     pub count: Option<usize>,
+    /// The size of the versions that only this snapshot has in memory.
+    pub loaded_bytes: usize,
+    /// The last key that is as it was, if the read was cut at its [`PastRead::bytes_max`].
+    pub cut_after: Option<Arc<[u8]>>,
+}
+
+impl PastState {
+    /// A state in which all keys are as they were.
+    pub fn whole(snapshot: Snapshot) -> Self {
+        Self { snapshot, count: None, loaded_bytes: 0, cut_after: None }
+    }
 }
 
 /// A watch: a position in the events of a prefix, without a buffer of its own.
@@ -134,6 +147,21 @@ pub trait Cursor: Send {
     /// returns, without events, when the store's revision has moved on without a change of this prefix. Dropping the future
     /// loses no event.
     fn next(&mut self, max: usize) -> BoxFuture<'_, Result<EventBatch, WatchError>>;
+
+    /// Makes the cursor wait for a permit before it reads events from disk. It keeps the permit until the next batch is requested.
+    fn limit_disk_reads(&mut self, _limit: Arc<dyn DiskReadLimit>) {}
+}
+
+/// A limit on the memory of watches that read from disk, each of which gets its own copy of the events.
+pub trait DiskReadLimit: Send + Sync {
+    /// Waits for the room to read a batch. Cancel-safe.
+    fn reserve(&self) -> BoxFuture<'_, Box<dyn DiskReadPermit>>;
+}
+
+/// The room for one batch from disk.
+pub trait DiskReadPermit: Send + Sync {
+    /// Reduces the room to the size of the batch that was read.
+    fn keep(&mut self, bytes: usize);
 }
 
 /// The events of one [`Cursor::next`].

@@ -15,14 +15,17 @@ use tokio::sync::watch;
 use self::recent_events::RecentEvents;
 use crate::history::{History, StoredChange};
 use crate::snapshot::partition;
-use crate::store::{BoxFuture, Cursor, EventBatch, PastRead, PastState, ReadError, WatchError};
+use crate::store::memory_budget::entry_bytes;
+use crate::store::{
+    BoxFuture, Cursor, DiskReadLimit, DiskReadPermit, EventBatch, PastRead, PastState, ReadError, WatchError,
+};
 use crate::{Entry, Event, KeyRange, Keyring, Revision, RevisionKey, Snapshot};
 
 /// The number of changes read from disk at a time: a page takes about a millisecond.
 const HISTORY_PAGE: usize = 512;
 /// A batch reads no further page once it has this many bytes from disk, which are its watcher's own copy.
 const HISTORY_BYTES_MAX: usize = 1 << 20;
-/// The number of old values that a read loads at a time. They are in memory twice until they are decoded.
+/// The number of old values that a read loads at a time.
 const VERSIONS_PAGE: usize = 32;
 
 /// The watch cache of a member.
@@ -141,7 +144,7 @@ impl WatchCache {
     /// # Errors
     /// When the revision is compacted, or not reached yet: the caller waits until it is.
     pub async fn read_past(&self, read: &PastRead) -> Result<PastState, ReadError> {
-        let mut snapshot = self.snapshot();
+        let snapshot = self.snapshot();
         let requested = read.revision;
         if requested < snapshot.compacted() {
             return Err(ReadError::Compacted { requested, floor: snapshot.compacted() });
@@ -149,18 +152,18 @@ impl WatchCache {
         if requested > snapshot.revision() {
             return Err(ReadError::DeadlineExceeded { current: snapshot.revision() });
         }
-        let mut count = None;
-        if let Some(events) = self.events_to_undo(read, snapshot.revision()) {
+        let mut state = PastState::whole(snapshot);
+        if let Some(events) = self.events_to_undo(read, state.snapshot.revision()) {
             let kept = usize::from(planted!(ExactReadOffByOne));
-            events.iter().skip(kept).rev().for_each(|event| snapshot.undo(event));
+            events.iter().skip(kept).rev().for_each(|event| state.snapshot.undo(event));
         } else {
-            count = Some(self.load_old_versions(read, &mut snapshot).await.map_err(|error| match error {
+            self.load_old_versions(read, &mut state).await.map_err(|error| match error {
                 WatchError::Compacted { floor, .. } => ReadError::Compacted { requested, floor },
                 WatchError::Stopping(reason) => ReadError::Stopping(reason),
-            })?);
+            })?;
         }
-        snapshot.scalars.revision = requested;
-        Ok(PastState { snapshot, count })
+        state.snapshot.scalars.revision = requested;
+        Ok(state)
     }
 
     /// The events of a read's keys up to `latest`; `None` when the ring does not reach back to its revision.
@@ -170,22 +173,35 @@ impl WatchCache {
         Some(events.filter(|event| read.keys.contains(&event.entry.key)).cloned().collect())
     }
 
-    /// Sets a read's keys back to their stored versions, and returns the number of keys that its range had.
-    async fn load_old_versions(&self, read: &PastRead, snapshot: &mut Snapshot) -> Result<usize, WatchError> {
+    /// Sets a read's keys back to their stored versions.
+    async fn load_old_versions(&self, read: &PastRead, state: &mut PastState) -> Result<(), WatchError> {
         let revision = read.revision;
-        let Some(changed) = ChangedKeys::find(read, snapshot) else { return Err(self.compacted(revision).await) };
-        changed.created.iter().for_each(|key| snapshot.remove(key));
-        for later in changed.later_versions.chunks(VERSIONS_PAGE) {
-            let Some(versions) = self.history.versions_at(later.to_vec(), revision).await else {
+        let Some(changed) = ChangedKeys::find(read, &state.snapshot) else {
+            return Err(self.compacted(revision).await);
+        };
+        state.count = Some(changed.count);
+        changed.created.into_iter().for_each(|key| state.snapshot.remove(&key));
+
+        let mut rest = &changed.later_versions[..];
+        while !rest.is_empty() {
+            let page = rest[..rest.len().min(VERSIONS_PAGE)].to_vec();
+            let Some(versions) = self.history.versions_at(page, revision).await else {
                 return Err(self.compacted(revision).await);
             };
             for (at, record) in versions {
                 let failed =
                     || WatchError::Stopping(format!("the value of revision {} cannot be decrypted", at.revision));
-                snapshot.put(Arc::new(Entry::from_record(at, &record, &*self.keyring).ok_or_else(failed)?));
+                let entry = Arc::new(Entry::from_record(at, &record, &*self.keyring).ok_or_else(failed)?);
+                state.loaded_bytes += entry_bytes(&entry) as usize;
+                state.snapshot.put(entry.clone());
+                rest = &rest[1..];
+                if state.loaded_bytes >= read.bytes_max && !rest.is_empty() {
+                    state.cut_after = Some(entry.key.clone());
+                    return Ok(());
+                }
             }
         }
-        Ok(changed.count)
+        Ok(())
     }
 
     /// Events above `after`, from the ring or one page of history. Empty only when there are none.
@@ -272,7 +288,15 @@ impl WatchCache {
         let mut wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
         let waker = wakers.entry(resource).or_insert_with(|| watch::Sender::new(0)).subscribe();
         let prefix = Bytes::copy_from_slice(prefix);
-        Ok(Box::new(WatchCacheCursor { feed: self.clone(), prefix, position: after, oldest, waker }))
+        Ok(Box::new(WatchCacheCursor {
+            feed: self.clone(),
+            prefix,
+            position: after,
+            oldest,
+            waker,
+            limit: None,
+            permit: None,
+        }))
     }
 }
 
@@ -335,6 +359,9 @@ pub struct WatchCacheCursor {
     position: Revision,
     oldest: OldestEvent,
     waker: watch::Receiver<Revision>,
+    limit: Option<Arc<dyn DiskReadLimit>>,
+    /// The room of the last batch, if that came from disk.
+    permit: Option<Box<dyn DiskReadPermit>>,
 }
 
 impl WatchCacheCursor {
@@ -342,10 +369,14 @@ impl WatchCacheCursor {
     async fn take(&mut self, max: usize) -> Result<EventBatch, WatchError> {
         let mut batch = EventBatch { events: Vec::new(), progress: self.position };
         let mut copied_bytes = 0;
+        let mut permit = None;
         loop {
             let stop_at = *self.feed.revision.borrow();
             let from_ring = self.take_from_ring(max, &mut batch);
             if !from_ring {
+                if let (None, Some(limit)) = (&permit, &self.limit) {
+                    permit = Some(limit.reserve().await);
+                }
                 let page = self.feed.events_after(batch.progress, HISTORY_PAGE, self.oldest).await?;
                 // The oldest revision may have no event: the first of all, or a compacted deletion.
                 if page.is_empty() && batch.progress + 1 == self.feed.snapshot().compacted().max(1) {
@@ -371,6 +402,8 @@ impl WatchCacheCursor {
                     batch.progress = stop_at;
                 }
                 self.position = batch.progress;
+                permit.iter_mut().for_each(|permit| permit.keep(copied_bytes));
+                self.permit = permit;
                 return Ok(batch);
             }
         }
@@ -396,7 +429,12 @@ impl WatchCacheCursor {
 }
 
 impl Cursor for WatchCacheCursor {
+    fn limit_disk_reads(&mut self, limit: Arc<dyn DiskReadLimit>) {
+        self.limit = Some(limit);
+    }
+
     fn next(&mut self, max: usize) -> BoxFuture<'_, Result<EventBatch, WatchError>> {
+        self.permit = None;
         Box::pin(async move {
             loop {
                 if let Some(reason) = self.feed.stopped.borrow().clone() {

@@ -5,7 +5,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
-use axum::body::HttpBody;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 
@@ -17,10 +16,10 @@ use crate::authorization::request_info::RequestInfo;
 use crate::authorization::watch_permit::WatchPermit;
 use crate::authorization::{self, Attributes, Decision, streams};
 use crate::flow_control::seat::Classification;
-use crate::request::body::BodyDeadline;
+use crate::request::allowance::RequestMemory;
 use crate::request::info::HISTORY_PATH;
 use crate::request::query::query_of;
-use crate::request::{Query, RequestBody};
+use crate::request::{Query, RequestBody, decoded_size};
 use crate::response::accounted;
 use crate::{Api, Identity, Status, authentication};
 
@@ -85,11 +84,9 @@ impl Filters<'_> {
             record.set_impersonated(identity);
         }
         let identity = impersonated.unwrap_or(sender);
-        let mut held = self.api.tenants.admit(&self.api.store, &identity)?;
-        held.grow(head_footprint(&request))?;
-        if !request.body().is_end_stream() {
-            request.extensions_mut().insert(BodyDeadline(self.barrier.deadline));
-        }
+        let open = self.api.tenants.admit(&*self.api.store, &identity)?;
+        let stored_bytes = stored_footprint(self.api, self.attributes).unwrap_or(0);
+        let memory = RequestMemory::new(open, head_footprint(&request), stored_bytes, self.barrier.deadline)?;
         self.classification = Classification::of(self.api, &identity, self.attributes);
         let seat = match &self.classification {
             Some(classification) => classification.take_seat(self.barrier.deadline.into()).await?,
@@ -97,12 +94,12 @@ impl Filters<'_> {
         };
         let is_list = self.attributes.verb == "list";
         let work = pin!(self.serve(identity, request, route));
-        let work = pin!(held.scope(work));
+        let work = pin!(memory.scope(work));
         let mut response = match seat {
             Some(seat) => seat.hold(is_list, work).await?,
             None => work.await?,
         };
-        accounted::mark(held, &mut response);
+        accounted::mark(memory, &mut response);
         Ok(response)
     }
 
@@ -116,7 +113,7 @@ impl Filters<'_> {
         if let Some(attempt) = self.barrier.first_attempt.take().map(Arc::new) {
             if let Some(decision) = self.allow_unconfirmed(&identity).await {
                 let (head, body) = request.into_parts();
-                let body = RequestBody::read_bytes(body, self.barrier.deadline).await?;
+                let body = RequestBody::read_bytes(body).await?;
                 let mut first = Request::from_parts(head.clone(), body.clone().into());
                 first.extensions_mut().insert(attempt.clone());
                 let annotations = self.record.as_ref().map(|record| record.annotations.lock().clone());
@@ -181,6 +178,22 @@ fn head_footprint(request: &Request) -> usize {
     const QUERY_EXPANSION: usize = 16;
     let headers: usize = request.headers().values().map(http::HeaderValue::len).sum();
     headers + request.uri().path().len() + QUERY_EXPANSION * query_of(request).len()
+}
+
+/// What the object that a request changes takes when it is decoded.
+fn stored_footprint(api: &Api, attributes: Attributes<'_>) -> Option<usize> {
+    let Attributes { group, plural, namespace, name, .. } = attributes;
+    if !attributes.is_write() || name.is_empty() {
+        return None;
+    }
+    let snapshot = api.store.snapshot();
+    let builtin = api_kinds::registry::by_plural(group, plural);
+    let key = match builtin {
+        Some(kind) => kind.key(namespace, name),
+        None if namespace.is_empty() => format!("/registry/{group}/{plural}/{name}"),
+        None => format!("/registry/{group}/{plural}/{namespace}/{name}"),
+    };
+    Some(decoded_size::of_entry(snapshot.get(key.as_bytes())?))
 }
 
 fn barrier(api: &Api, info: &RequestInfo<'_>, query: &str) -> ReadBarrier {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use api_memory::{Reservation, Stage};
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
@@ -60,7 +61,7 @@ async fn serve(
 
 impl Api {
     /// Authenticates a request, and only then reads its body: for protocols in which the body says what is asked for. The
-    /// request that is returned has its sender's [`Identity`] as an extension, unless that is anonymous.
+    /// request that is returned has its sender's [`Identity`] as an extension, unless that is anonymous. The reservation covers its body.
     ///
     /// # Errors
     /// Without valid credentials, and when the body is too large or too slow.
@@ -69,7 +70,7 @@ impl Api {
         mut request: Request,
         bytes_max: usize,
         deadline: Instant,
-    ) -> Result<Request, Status> {
+    ) -> Result<(Request, Reservation), Status> {
         let mut barrier = ReadBarrier::new(Freshness::Linearizable, deadline);
         let sender = authenticate(self, &mut request, &mut barrier).await.and_then(|sender| {
             let is_open =
@@ -80,12 +81,14 @@ impl Api {
             self.metrics.access.authentication(false);
             grpc_call::record_failed_login(self, &request, status);
         })?;
-        let held = self.tenants.admit(&self.store, sender.as_ref().unwrap_or(&Identity::anonymous()))?;
+        let open = self.tenants.admit(&*self.store, sender.as_ref().unwrap_or(&Identity::anonymous()))?;
         let (mut head, sent) = request.into_parts();
         if let Some(sender) = sender {
             head.extensions.insert(sender);
         }
-        Ok(Request::from_parts(head, body::read(sent, bytes_max, deadline, held).await?.into()))
+        let mut room = open.account.empty(Stage::Body);
+        let body = body::read(sent, bytes_max, deadline, &mut room).await?;
+        Ok((Request::from_parts(head, body.into()), room))
     }
 }
 

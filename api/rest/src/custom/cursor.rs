@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use api_crd::{CustomResource, CustomVersion};
 use raft_state::Revision;
-use raft_state::store::{BoxFuture, Cursor, EventBatch, WatchError};
+use raft_state::store::{BoxFuture, Cursor, DiskReadLimit, EventBatch, WatchError};
 
 use super::definitions;
 use super::reading::serve_all;
@@ -49,6 +49,10 @@ pub(crate) fn cursor(
 }
 
 impl Cursor for CustomCursor {
+    fn limit_disk_reads(&mut self, limit: Arc<dyn DiskReadLimit>) {
+        self.objects.limit_disk_reads(limit);
+    }
+
     fn next(&mut self, max: usize) -> BoxFuture<'_, Result<EventBatch, WatchError>> {
         Box::pin(async move {
             loop {

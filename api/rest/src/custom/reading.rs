@@ -39,6 +39,12 @@ pub(crate) async fn served(api: &Api, context: &Context, entry: &Arc<Entry>) -> 
     Ok(entry)
 }
 
+/// Whether a version serves an entry's stored bytes.
+pub(crate) fn is_served_as_stored(version: &CustomVersion, entry: &Entry) -> bool {
+    let head = format!("{{\"kind\":\"{}\",\"apiVersion\":\"{}\"", version.kind().kind, version.kind().api_version());
+    entry.mod_revision > version.resource().revision() && entry.value().starts_with(head.as_bytes())
+}
+
 /// Replaces entries by what a version serves.
 pub(crate) async fn serve_all(api: &Api, version: &CustomVersion, entries: Vec<&mut Arc<Entry>>) -> Result<(), Status> {
     let head = format!("{{\"kind\":\"{}\",\"apiVersion\":\"{}\"", version.kind().kind, version.kind().api_version());

@@ -6,7 +6,7 @@ use api_schema::{FieldValidation, Schema, cbor, check, no_object, parse, protobu
 use api_types::View;
 use api_types::meta::PartialObjectMetadata;
 
-use crate::request::{Context, ObjectType, RequestBody, allowance};
+use crate::request::{Context, ObjectType, RequestBody};
 use crate::{Status, redaction};
 
 /// The media type of objects in protobuf.
@@ -14,7 +14,7 @@ pub(crate) const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 
 /// Parses a body as JSON, YAML, protobuf or CBOR, whatever kind it is of.
 pub(crate) fn body(incoming: &RequestBody) -> Result<parse::Parsed, Status> {
-    let parsed = match incoming.content_type.as_str() {
+    match incoming.content_type.as_str() {
         "" | "application/json" => parse::json(&incoming.bytes).map_err(|error| Status::bad_request(error.to_string())),
         "application/yaml" | "application/apply-patch+yaml" | "text/yaml" | "application/apply-patch" => {
             parse::yaml(&incoming.bytes).map_err(|error| Status::bad_request(error.to_string()))
@@ -22,9 +22,7 @@ pub(crate) fn body(incoming: &RequestBody) -> Result<parse::Parsed, Status> {
         PROTOBUF => from_protobuf(incoming, None),
         cbor::MEDIA_TYPE | cbor::APPLY_MEDIA_TYPE => cbor::parse(&incoming.bytes).map_err(Status::bad_request),
         _ => Err(Status::unsupported_media_type(&["application/json", "application/yaml", PROTOBUF])),
-    }?;
-    allowance::hold(&parsed.value)?;
-    Ok(parsed)
+    }
 }
 
 /// Decodes the body of a subresource or a review, which is an object of the type with this name. Returns it with warnings about
@@ -105,7 +103,6 @@ pub(crate) fn object(kind: &Kind, incoming: &RequestBody) -> Result<parse::Parse
         }
         _ => return body(incoming),
     };
-    allowance::hold(&parsed.value)?;
     // An empty document is an object without fields.
     if parsed.value.is_null() {
         parsed.value = Value::Object(Map::new());

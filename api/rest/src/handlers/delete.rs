@@ -15,7 +15,7 @@ use raft_state::{Action, Entry, Expect, Refusal, Revision};
 use super::decode;
 use crate::admission::{self, Request};
 use crate::request::write_options::unknown_dry_run;
-use crate::request::{Context, Query, RequestBody, allowance};
+use crate::request::{Context, Query, RequestBody};
 use crate::response::json as respond;
 use crate::storage::codec;
 use crate::storage::retry::{self, AnswerBasis};
@@ -171,7 +171,6 @@ async fn try_delete(
     let kind = context.kind;
     let entry = custom::served(api, context, &entry).await.map_err(WriteError::OnSnapshot)?;
     let old = codec::decode(kind, &entry).map_err(WriteError::OnSnapshot)?;
-    let _held = allowance::share_of(&old).map_err(WriteError::Final)?;
     check_preconditions(context, name, &old, options).map_err(WriteError::OnSnapshot)?;
     let sent = options.to_json();
     let warnings = admission::review(api, &Request::delete(context, name, &old, &sent), Value::Null)

@@ -1,15 +1,19 @@
 //! DELETE of a collection: all objects that the selectors match.
 
+use std::sync::Arc;
+
 use api_json::json;
+use api_memory::Stage;
 use axum::response::Response;
-use http::StatusCode;
 use raft_state::Entry;
 
 use super::delete::{self, DeleteOptions};
 use super::list;
-use crate::request::{Context, Query, RequestBody};
-use crate::response::json as respond;
-use crate::response::list::item;
+use crate::request::{Context, Query, RequestBody, allowance, decoded_size};
+use crate::response::list::respond;
+use crate::response::negotiation::{Encoding, ResponseFormat};
+use crate::response::table::Form;
+use crate::response::warning;
 use crate::storage::codec;
 use crate::storage::selection_predicate::{SelectionPredicate, address};
 use crate::{Api, Status, StatusReason};
@@ -18,7 +22,7 @@ use crate::{Api, Status, StatusReason};
 const WORKERS: usize = 32;
 
 pub(crate) async fn serve(
-    api: &Api,
+    api: &Arc<Api>,
     context: &Context,
     query: &Query,
     incoming: &RequestBody,
@@ -26,9 +30,14 @@ pub(crate) async fn serve(
     let options = DeleteOptions::read(incoming, query)?;
     let filter =
         SelectionPredicate::parse(context.kind, query.label_selector.as_deref(), query.field_selector.as_deref())?;
+    // Each deletion reserves for itself.
+    allowance::reserve_work(0).await?;
     let page = list::page(api, context, query, &filter).await?;
-    for some in page.entries.chunks(WORKERS) {
-        let deletes: Vec<_> = some.iter().map(|entry| delete_one(api, context, query, &options, entry)).collect();
+
+    let mut listed = page.items.iter().peekable();
+    while listed.peek().is_some() {
+        let deletes: Vec<_> =
+            listed.by_ref().take(WORKERS).map(|entry| delete_one(api, context, query, &options, entry)).collect();
         for outcome in futures::future::join_all(deletes).await {
             match outcome {
                 Ok(()) => {}
@@ -37,16 +46,13 @@ pub(crate) async fn serve(
             }
         }
     }
-    let kind = context.kind;
-    let head = json!({"kind": kind.list_kind(), "apiVersion": kind.api_version(), "metadata": {"resourceVersion": page.revision.to_string()}});
-    let mut body = head;
-    body["items"] = page
-        .entries
-        .iter()
-        .filter_map(|entry| codec::decode(kind, entry).ok())
-        .map(|object| item(kind, object))
-        .collect();
-    Ok(respond(StatusCode::OK, body.to_string(), &delete::warnings(kind, &options)))
+    drop(listed);
+
+    let format = ResponseFormat { form: Form::Plain, encoding: Encoding::Json };
+    let metadata = json!({"resourceVersion": page.revision.to_string()});
+    let mut response = respond(context, query, format, metadata, page.items, api.now_us()).await?;
+    warning::write(response.headers_mut(), &delete::warnings(context.kind, &options));
+    Ok(response)
 }
 
 async fn delete_one(
@@ -56,6 +62,7 @@ async fn delete_one(
     options: &DeleteOptions,
     listed: &Entry,
 ) -> Result<(), Status> {
+    let _work = api.tenants.current().reserve(Stage::Work, decoded_size::of_entry(listed), context.deadline).await?;
     let (namespace, name) = address(context.kind, &listed.key);
     let context = Context { namespace: namespace.to_owned(), ..context.clone() };
     let mut options = options.clone();

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use api_memory::UNCOUNTED_BYTES_MAX;
 use axum::response::Response;
 use http::StatusCode;
 use planted_bugs::planted_panic;
 use raft_state::Entry;
 
-use crate::request::{Context, Query};
+use crate::request::{Context, Query, allowance, decoded_size};
 use crate::response::negotiation::{Encoding, ResponseFormat};
 use crate::response::table::Form;
 use crate::response::{json, typed};
@@ -36,6 +37,11 @@ pub(crate) async fn respond(
     format: ResponseFormat,
     now_us: i64,
 ) -> Result<Response, Status> {
+    if entry.value_len() > UNCOUNTED_BYTES_MAX {
+        let is_converted = context.custom().is_some_and(|version| !custom::is_served_as_stored(version, entry));
+        let bytes = if is_converted { decoded_size::of_entry(entry) } else { entry.value_len() };
+        Box::pin(allowance::reserve_work(bytes)).await?;
+    }
     let entry = &custom::served(api, context, entry).await?;
     if format == (ResponseFormat { form: Form::Plain, encoding: Encoding::Protobuf }) {
         let body = enveloped(context.kind, entry);

@@ -2,24 +2,26 @@
 
 use std::sync::Arc;
 
-use api_crd::CustomVersion;
 use api_json::{Value, json};
+use api_memory::{Reservation, Stage};
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use raft_state::store::{PastRead, PastState, ReadError, ReadLevel};
-use raft_state::{Entry, KeyRange};
+use raft_state::KeyRange;
+use raft_state::store::{PastRead, PastState, ReadLevel};
 
+use super::selection::select;
 use crate::request::{Context, Query, list_options};
+use crate::response::items::Items;
 use crate::response::list::respond;
 use crate::response::negotiation::ResponseFormat;
 use crate::response::table::Form;
 use crate::storage::read;
 use crate::storage::selection_predicate::SelectionPredicate;
-use crate::{Api, Status, custom};
+use crate::{Api, Status, StatusReason};
 
-/// Custom objects that are converted before selectors look at them: kubectl's page.
-const CONVERTED_AT_ONCE: usize = 500;
+/// A page ends after this many bytes of objects that have changed since its revision: it is their only user.
+const OLD_VERSION_BYTES_MAX: usize = 8 << 20;
 
 /// The revision of a continue token that goes on at the newest revision.
 const NEWEST: u64 = 0;
@@ -61,14 +63,14 @@ impl ContinueToken {
 
 /// A page of a list.
 pub(crate) struct Page {
-    pub(crate) entries: Vec<Arc<Entry>>,
+    pub(crate) items: Items,
     pub(crate) revision: u64,
     next: Option<String>,
     remaining: Option<usize>,
 }
 
 pub(crate) async fn serve(
-    api: &Api,
+    api: &Arc<Api>,
     context: &Context,
     query: &Query,
     format: ResponseFormat,
@@ -79,12 +81,12 @@ pub(crate) async fn serve(
         return Err(Status::no_such_form("PartialObjectMetadata", "a list", context.kind, "List"));
     }
     let page = page(api, context, query, &filter).await?;
-    Ok(respond(context, format, list_metadata(&page), page.entries, api.now_us()).await)
+    respond(context, query, format, list_metadata(&page), page.items, api.now_us()).await
 }
 
 /// Reads a page.
 pub(crate) async fn page(
-    api: &Api,
+    api: &Arc<Api>,
     context: &Context,
     query: &Query,
     filter: &SelectionPredicate,
@@ -96,49 +98,50 @@ pub(crate) async fn page(
     let resumed = query.continue_token.as_deref().map(ContinueToken::decode).transpose()?;
     let prefix = context.prefix();
     let after = resumed.as_ref().map(|token| token.after.as_bytes());
-    let limit = if query.limit == 0 { usize::MAX } else { query.limit };
+    let mut limit = if query.limit == 0 { usize::MAX } else { query.limit };
     // One more than the page tells whether there is a next one.
     let wanted = limit.saturating_add(1);
-    let PastState { snapshot, count } = match &resumed {
+    let past = PastRead {
         // Selectors may skip any number of objects.
-        Some(token) => at(api, context, token, if filter.is_empty() { wanted } else { usize::MAX }).await?,
-        None => PastState { snapshot: read::snapshot(api, context, query, is_exact(query)).await?, count: None },
+        limit: if filter.is_empty() { wanted } else { usize::MAX },
+        bytes_max: if query.limit == 0 { usize::MAX } else { OLD_VERSION_BYTES_MAX },
+        ..PastRead::of(KeyRange::prefix(prefix.clone().into()), NEWEST)
     };
-    let stored = api.pods_by_node.candidates(&snapshot, (context.kind, filter), prefix.as_bytes(), after);
-    let mut entries = match context.custom() {
-        Some(version) => Box::pin(select_custom(api, version, stored, filter, wanted)).await?,
-        None => stored.filter(|entry| filter.selects(context.kind, entry)).take(wanted).cloned().collect(),
+    let (PastState { snapshot, count, cut_after, .. }, room) = match &resumed {
+        Some(token) => continued(api, context, token, past).await?,
+        None => first(api, context, query, past).await?,
     };
-    let more = entries.len() > limit;
-    entries.truncate(limit);
-    let last = entries.last().map(|entry| String::from_utf8_lossy(&entry.key).into_owned()).filter(|_| more);
+
+    let candidates = || {
+        let stored = api.pods_by_node.candidates(&snapshot, (context.kind, filter), prefix.as_bytes(), after);
+        stored.take_while(|entry| cut_after.as_ref().is_none_or(|last| entry.key <= *last))
+    };
+    let account = room.account().clone();
+    let wanted = match query.page_bytes {
+        Some(page) if filter.is_empty() => {
+            page.count(&account, candidates().take(limit).map(|entry| entry.value_len())) + 1
+        }
+        _ => wanted,
+    };
+    let mut items = select(api, context, candidates, filter, wanted, room).await?;
+    if let Some(page) = query.page_bytes {
+        items.prepare().await?;
+        limit = limit.min(wanted - 1).min(page.count(&account, items.ready_sizes()));
+    }
+    let mut last = cut_after;
+    if items.len() > limit {
+        items.truncate(limit);
+        last = items.iter().next_back().map(|entry| entry.key.clone());
+    }
+
+    let last = last.map(|key| String::from_utf8_lossy(&key).into_owned());
     let remaining = last.as_ref().filter(|_| filter.is_empty()).map(|last| match count {
-        Some(count) => count - entries.len(),
+        Some(count) => count - items.len(),
         None => snapshot.range(prefix.as_bytes(), Some(last.as_bytes())).count(),
     });
     let expires_us = resumed.as_ref().and_then(|token| token.expires_us).or(Some(api.now_us() + TOKEN_LIFETIME_US));
     let next = last.map(|after| ContinueToken { revision: snapshot.revision(), after, expires_us }.encode());
-    Ok(Page { entries, revision: snapshot.revision(), next, remaining })
-}
-
-/// At least `wanted` custom objects, if there are as many. Selectors see them as they are served.
-async fn select_custom<'s>(
-    api: &Api,
-    version: &CustomVersion,
-    mut stored: Box<dyn Iterator<Item = &'s Arc<Entry>> + Send + 's>,
-    filter: &SelectionPredicate,
-    wanted: usize,
-) -> Result<Vec<Arc<Entry>>, Status> {
-    let mut selected = Vec::new();
-    while selected.len() < wanted {
-        let mut batch: Vec<Arc<Entry>> = stored.by_ref().take(CONVERTED_AT_ONCE).cloned().collect();
-        if batch.is_empty() {
-            break;
-        }
-        custom::serve_all(api, version, batch.iter_mut().collect()).await?;
-        selected.extend(batch.into_iter().filter(|entry| filter.selects(version.kind(), entry)));
-    }
-    Ok(selected)
+    Ok(Page { items, revision: snapshot.revision(), next, remaining })
 }
 
 /// Whether a list is of exactly the revision that it names. The first page of a list is by default, so that all pages are of one
@@ -147,27 +150,43 @@ fn is_exact(query: &Query) -> bool {
     query.resource_version_match.as_deref().map_or(query.limit > 0, |how| how == "Exact")
 }
 
-/// The next `limit` objects of a list, at the revision of its token.
-async fn at(api: &Api, context: &Context, token: &ContinueToken, limit: usize) -> Result<PastState, Status> {
+/// The state of a list's first page.
+async fn first(
+    api: &Api,
+    context: &Context,
+    query: &Query,
+    past: PastRead,
+) -> Result<(PastState, Reservation), Status> {
+    let latest = read::at_least(api, context, query).await?;
+    match read::revision(query)? {
+        Some(revision @ 1..) if is_exact(query) => read::past(api, context, PastRead { revision, ..past }).await,
+        _ => Ok((PastState::whole(latest), api.tenants.current().empty(Stage::Selection))),
+    }
+}
+
+/// The state of a later page, at the revision of its token.
+async fn continued(
+    api: &Api,
+    context: &Context,
+    token: &ContinueToken,
+    mut past: PastRead,
+) -> Result<(PastState, Reservation), Status> {
     let expired = || {
         Status::token_expired(ContinueToken { revision: NEWEST, after: token.after.clone(), expires_us: None }.encode())
     };
     if token.expires_us.is_some_and(|end_us| api.now_us() >= end_us) {
         return Err(expired());
     }
-    let read = if token.revision == NEWEST {
+    if token.revision == NEWEST {
         let newest = api.store.read(ReadLevel::Linearizable, context.deadline).await;
-        newest.map(|snapshot| PastState { snapshot, count: None })
-    } else {
-        let mut keys = KeyRange::prefix(context.prefix().into());
-        keys.start = keys.start.max(format!("{}\0", token.after).into());
-        api.store.read_past(PastRead { revision: token.revision, keys, limit }, context.deadline).await
-    };
-    match read {
-        Ok(state) => Ok(state),
-        Err(ReadError::Compacted { .. }) => Err(expired()),
-        Err(error) => Err(Status::from_read_error(&error, Some(token.revision))),
+        let newest = newest.map_err(|error| Status::from_read_error(&error, Some(NEWEST)))?;
+        return Ok((PastState::whole(newest), api.tenants.current().empty(Stage::Selection)));
     }
+    past.revision = token.revision;
+    past.keys.start = past.keys.start.max(format!("{}\0", token.after).into());
+    read::past(api, context, past)
+        .await
+        .map_err(|status| if status.reason == StatusReason::Expired { expired() } else { status })
 }
 
 fn list_metadata(page: &Page) -> Value {

@@ -11,6 +11,7 @@ pub(crate) mod list;
 pub(crate) mod network_pods;
 pub(crate) mod patch;
 pub(crate) mod review;
+mod selection;
 pub(crate) mod update;
 pub(crate) mod watch;
 pub(crate) mod watch_websocket;

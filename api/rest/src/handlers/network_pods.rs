@@ -4,14 +4,16 @@
 //! reduced form as it is, and are not sent.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Instant;
 
 use api_json::{Value, json};
 use api_kinds::path::{has, is_true, items, text};
 use api_kinds::pod::POD;
+use api_memory::Stage;
 use axum::body::Body;
 use axum::response::Response;
-use futures::stream;
+use futures::{StreamExt, stream};
 use http::StatusCode;
 use raft_state::store::{Cursor, ReadLevel};
 use raft_state::{Entry, Event};
@@ -32,19 +34,31 @@ pub(crate) async fn serve(api: &Api, query: &Query) -> Result<Response, Status> 
 }
 
 async fn list(api: &Api) -> Result<Body, Status> {
-    let read = api.store.read(ReadLevel::Linearizable, Instant::now() + api.config.request_timeout);
-    let (snapshot, prefix) = (read.await.map_err(|error| Status::from_read_error(&error, None))?, POD.key_prefix());
-    let pods: Vec<_> = snapshot.range(prefix.as_bytes(), None).filter_map(|entry| reduce(entry)).collect();
-    Ok(json!({"metadata": {"resourceVersion": snapshot.revision().to_string()}, "items": pods}).to_string().into())
+    let deadline = Instant::now() + api.config.request_timeout;
+    let snapshot = api.store.read(ReadLevel::Linearizable, deadline).await;
+    let snapshot = snapshot.map_err(|error| Status::from_read_error(&error, None))?;
+    let prefix = POD.key_prefix();
+    let pointer_bytes = snapshot.count(prefix.as_bytes()) * size_of::<Arc<Entry>>();
+    let room = api.tenants.current().reserve(Stage::Selection, pointer_bytes, deadline).await?;
+    let entries: Vec<_> = snapshot.range(prefix.as_bytes(), None).cloned().collect();
+
+    let head = format!(r#"{{"metadata":{{"resourceVersion":"{}"}},"items":["#, snapshot.revision());
+    let pods = entries.into_iter().filter_map(|entry| reduce(&entry)).enumerate().map(move |(index, pod)| {
+        let _dropped_with_the_entries = &room;
+        if index == 0 { pod.to_string() } else { format!(",{pod}") }
+    });
+    let parts = stream::iter([head].into_iter().chain(pods).chain(["]}".to_owned()]));
+    Ok(Body::from_stream(parts.map(Ok::<_, Infallible>)))
 }
 
 fn watch(api: &Api, query: &Query) -> Result<Body, Status> {
     let after = revision(query)?.ok_or_else(|| Status::bad_request("a watch needs the resourceVersion of a list"))?;
-    let cursor = api
+    let mut cursor = api
         .store
         .watch(POD.key_prefix().as_bytes(), after)
         .and_then(|cursor| quorum::until_lost(&*api.store, cursor))
         .map_err(|error| Status::from_watch_error(&error))?;
+    cursor.limit_disk_reads(Arc::new(api.tenants.current()));
     Ok(Body::from_stream(stream::unfold(cursor, |mut cursor| async move {
         Some((Ok::<_, Infallible>(next_lines(&mut *cursor).await?), cursor))
     })))

@@ -15,7 +15,7 @@ use super::create;
 use super::decode;
 use super::update::{self, Change};
 use crate::custom::Versions;
-use crate::request::{Context, ObjectType, Query, RequestBody, allowance};
+use crate::request::{Context, ObjectType, Query, RequestBody};
 use crate::response::json;
 use crate::response::table::Form;
 use crate::storage::write::{WriteError, Written, metadata};
@@ -127,7 +127,6 @@ pub(crate) fn read(
     }
     let parsed = parse::json(&incoming.bytes)
         .map_err(|why| Status::bad_request(format!("error decoding patch: {}", redaction::syntax(ty.kind, why))))?;
-    allowance::hold(&parsed.value)?;
     let patch = match incoming.content_type.as_str() {
         "application/json-patch+json" => return read_operations(ty.kind, context.validation, parsed),
         "application/merge-patch+json" => Patch::Merge(parsed.value),
@@ -173,7 +172,6 @@ fn read_configuration(
     };
     let parsed = parsed.map_err(|why| Status::bad_request(format!("error encoding patch: {why}")))?;
     let config = parsed.value;
-    allowance::hold(&config)?;
     let (api_version, named) = (config["apiVersion"].as_str(), config["kind"].as_str());
     if api_version.is_none_or(str::is_empty) || named.is_none_or(str::is_empty) {
         let gvk = api_schema::apply::gvk(&config);

@@ -20,7 +20,7 @@ use super::decode;
 use super::delete::has_no_finalizers;
 use crate::admission::{self, Request};
 use crate::custom::Versions;
-use crate::request::{Context, RequestBody, allowance};
+use crate::request::{Context, RequestBody};
 use crate::response::table::Form;
 use crate::response::{json, warning};
 use crate::storage::attribution::is_heartbeat;
@@ -130,7 +130,6 @@ async fn try_update(
     let (kind, ty) = (context.kind, context.object_type());
     let served = custom::served(api, context, &entry).await.map_err(WriteError::OnSnapshot)?;
     let old = codec::decode(kind, &served).map_err(WriteError::OnSnapshot)?;
-    let _held = allowance::share_of(&old).map_err(WriteError::Final)?;
     let mut new = versions.run(api, || (change.make)(&old)).await.flatten().map_err(WriteError::OnSnapshot)?;
     check_preconditions(context, name, &old, &new, change.is_patch).map_err(WriteError::OnSnapshot)?;
     let patched_uid =

@@ -1,11 +1,13 @@
 //! GET with `watch`: a stream of the stored bytes, each wrapped in an event.
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api_json::{Value, json};
 use api_kinds::Kind;
+use api_memory::Stage;
 use api_schema::{cbor, protobuf};
 use axum::body::Body;
 use axum::response::Response;
@@ -16,12 +18,14 @@ use raft_state::store::Cursor;
 use raft_state::{Entry, Event};
 use tokio::time::Instant;
 
+use super::selection::select;
 use crate::metrics::watches::OpenWatch;
-use crate::request::allowance::{self, Held};
 use crate::request::{Context, Query, list_options};
+use crate::response::items::Items;
 use crate::response::negotiation::{Encoding, ResponseFormat};
+use crate::response::stall::EndsWhenUnread;
 use crate::response::table::{Form, TablePrinter, partial};
-use crate::response::{stall, typed};
+use crate::response::typed;
 use crate::storage::cached_forms::{enveloped, json as json_of};
 use crate::storage::codec::decode;
 use crate::storage::read::{fresh, revision};
@@ -35,8 +39,6 @@ const BOOKMARK_EVERY: Duration = Duration::from_secs(60);
 const LIFETIME_MIN: Duration = Duration::from_secs(1800);
 /// Events read from the cursor at a time.
 const BATCH: usize = 256;
-/// The most that a batch counts for. One from the disk is no larger; one from memory is shared with all other watches.
-const BATCH_BYTES_MAX: usize = 4 << 20;
 /// Small events that are ready together are sent in chunks of about this size.
 const CHUNK_BYTES: usize = 64 << 10;
 /// A longer `timeoutSeconds` is cut to ten years, which every clock can add.
@@ -50,10 +52,8 @@ pub(super) struct Watcher {
     format: ResponseFormat,
     /// The objects that the watch begins with, and then the events that are not sent yet. Each is encoded when the client
     /// reads it, so a watch that is not read holds no copies.
-    initial: std::vec::IntoIter<Arc<Entry>>,
+    initial: Items,
     pending: VecDeque<Pending>,
-    /// What these take of the tenant's allowance.
-    held: Held,
     bookmarks: bool,
     next_bookmark: Instant,
     end: Instant,
@@ -87,13 +87,18 @@ pub(crate) async fn serve(
     query: &Query,
     format: ResponseFormat,
 ) -> Result<Response, Status> {
-    let body = match begin(api, context, name, query, format).await? {
-        WatchStart::Refused(event) => Body::from(event),
-        WatchStart::Watcher(watcher) => {
-            stall::body(stream::unfold(watcher, |mut watcher| async move { Some((watcher.next().await?, watcher)) }))
-        }
+    let watcher = match begin(api, context, name, query, format).await? {
+        WatchStart::Refused(event) => return Ok(typed(StatusCode::OK, media_type(format.encoding), event, &[])),
+        WatchStart::Watcher(watcher) => watcher,
     };
-    Ok(typed(StatusCode::OK, media_type(format.encoding), body, &[]))
+    let chunks =
+        stream::unfold(
+            watcher,
+            |mut watcher| async move { Some((Ok::<_, Infallible>(watcher.next().await?), watcher)) },
+        );
+    let mut response = typed(StatusCode::OK, media_type(format.encoding), Body::from_stream(chunks), &[]);
+    response.extensions_mut().insert(EndsWhenUnread);
+    Ok(response)
 }
 
 /// Starts a watch.
@@ -116,7 +121,7 @@ pub(super) async fn begin(
         (None, Some(term)) => api.watch_index.watch(&api.store, context.kind, context.prefix(), term, start),
         (None, None) => api.store.watch(context.prefix().as_bytes(), start),
     };
-    let cursor = match cursor {
+    let mut cursor = match cursor {
         Ok(cursor) => quorum::until_lost(&*api.store, cursor).map_err(|error| Status::from_watch_error(&error))?,
         Err(error) => {
             return Ok(WatchStart::Refused(framed(
@@ -130,16 +135,14 @@ pub(super) async fn begin(
     let spread = Duration::from_millis(u64::try_from((api.config.random)() % 1_800_000).unwrap_or(0));
     let asked = query.timeout_s.filter(|seconds| *seconds > 0).map(|seconds| seconds.min(LIFETIME_MAX_S));
     let lifetime = asked.map_or(LIFETIME_MIN + spread, Duration::from_secs);
-    let mut held = allowance::current();
-    held.grow(size_of_val(initial.as_slice()))?;
+    cursor.limit_disk_reads(Arc::new(api.tenants.current()));
     let mut watcher = Watcher {
         kind: context.kind,
         cursor,
         filter,
         format,
-        initial: initial.into_iter(),
+        initial,
         pending: VecDeque::new(),
-        held,
         bookmarks: query.allow_bookmarks,
         next_bookmark: now + BOOKMARK_EVERY,
         end: now + lifetime,
@@ -159,30 +162,26 @@ pub(super) async fn begin(
 /// The revision after which a watch starts, and its initial objects: all that exist when the client names no revision or 0,
 /// unless `sendInitialEvents` says otherwise.
 async fn start_position(
-    api: &Api,
+    api: &Arc<Api>,
     context: &Context,
     query: &Query,
     filter: &SelectionPredicate,
-) -> Result<(u64, Vec<Arc<Entry>>), Status> {
+) -> Result<(u64, Items), Status> {
     let from = revision(query)?.filter(|revision| *revision > 0);
     let with_state = query.send_initial_events.unwrap_or(from.is_none());
     match from {
-        Some(from) if !with_state => return Ok((from, Vec::new())),
+        Some(from) if !with_state => return Ok((from, Items::default())),
         _ => {}
     }
     let snapshot = fresh(api, context, query).await?;
-    let mut initial: Vec<Arc<Entry>> = Vec::new();
+    let mut initial = Items::default();
     if with_state {
         let prefix = context.prefix();
-        initial
-            .extend(api.pods_by_node.candidates(&snapshot, (context.kind, filter), prefix.as_bytes(), None).cloned());
-        if let Some(version) = context.custom() {
-            Box::pin(custom::serve_all(api, version, initial.iter_mut().collect())).await?;
-        }
-        initial.retain(|entry| filter.selects(context.kind, entry));
-        initial.shrink_to_fit();
+        let candidates = || api.pods_by_node.candidates(&snapshot, (context.kind, filter), prefix.as_bytes(), None);
+        let room = api.tenants.current().empty(Stage::Selection);
+        initial = select(api, context, candidates, filter, usize::MAX, room).await?;
         if query.is_resumable {
-            initial.sort_by_key(|entry| entry.mod_revision);
+            initial.sort_by_revision();
         }
     }
     Ok((snapshot.revision(), initial))
@@ -226,14 +225,17 @@ impl Watcher {
     /// The next event; `None` at the end. Cancel-safe.
     pub(super) async fn next_event(&mut self) -> Option<Bytes> {
         loop {
+            if let Err(status) = self.initial.prepare().await {
+                self.initial = Items::default();
+                self.pending = [Pending::Error(Box::new(status))].into();
+                self.done = true;
+            }
             if let Some(event) = self.encode_next() {
                 return Some(event);
             }
             if self.done {
                 return None;
             }
-            // Shrinking is never refused.
-            let _ = self.held.resize(0);
             self.initial = Default::default();
             let bookmark_at = if self.bookmarks { self.next_bookmark.min(self.end) } else { self.end };
             // A watch that waits for events does not lag, however long none is for it.
@@ -263,12 +265,6 @@ impl Watcher {
     fn take(&mut self, batch: Result<raft_state::store::EventBatch, raft_state::store::WatchError>) {
         match batch {
             Ok(batch) => {
-                let bytes: usize = batch.events.iter().map(|event| event.entry.value_len()).sum();
-                if self.held.grow(bytes.min(BATCH_BYTES_MAX)).is_err() {
-                    // The client resumes after the last event that it got.
-                    self.done = true;
-                    return;
-                }
                 for event in &batch.events {
                     self.event(event);
                 }
@@ -331,8 +327,11 @@ impl Watcher {
     }
 
     fn encode_next(&mut self) -> Option<Bytes> {
-        let initial = self.initial.next().map(|entry| Pending::Stored("ADDED", entry));
-        Some(match initial.or_else(|| self.pending.pop_front())? {
+        let next = match self.initial.len() {
+            0 => self.pending.pop_front()?,
+            _ => Pending::Stored("ADDED", self.initial.next_ready()?),
+        };
+        Some(match next {
             Pending::Stored(event, entry) => self.encode(event, &entry),
             Pending::Bookmark { revision, ends_initial_events } => self.encode_bookmark(revision, ends_initial_events),
             Pending::Error(status) => framed(self.format.encoding, "ERROR", &status.to_json()),

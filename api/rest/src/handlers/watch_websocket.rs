@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use api_memory::{Reservation, SMALL_BYTES_MAX, Stage};
 use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
 use axum::extract::{FromRequestParts, Request};
 use axum::response::Response;
@@ -13,8 +14,7 @@ use tokio::time::timeout;
 
 use super::watch::{WatchStart, begin};
 use crate::authorization::watch_permit::WatchPermit;
-use crate::request::allowance::{self, Held};
-use crate::request::{Context, Query};
+use crate::request::{Context, Query, allowance};
 use crate::response::negotiation::{Encoding, ResponseFormat};
 use crate::response::stall::STALL_LIMIT;
 use crate::{Api, Status};
@@ -42,13 +42,14 @@ pub(crate) async fn serve(
     let upgrade = upgrade.read_buffer_size(MESSAGE_BYTES_MAX).max_message_size(MESSAGE_BYTES_MAX);
     let upgrade = upgrade.max_frame_size(MESSAGE_BYTES_MAX);
     let start = begin(&api, &context, name, query, format).await?;
-    let mut held = allowance::current();
-    held.count_as_request();
+    let open_request = allowance::current();
+    let buffer = api.tenants.current().empty(Stage::Selection);
     let permit = parts.extensions.remove::<WatchPermit>();
     Ok(upgrade.on_upgrade(move |socket| async move {
+        let _counted_until_the_end = open_request;
         let watch = pin!(async {
             tokio::select! {
-                () = run(socket, start, format.encoding, held) => {}
+                () = run(socket, start, format.encoding, buffer) => {}
                 () = WatchPermit::revoked(permit) => {}
             }
         });
@@ -56,7 +57,8 @@ pub(crate) async fn serve(
     }))
 }
 
-async fn run(mut socket: WebSocket, start: WatchStart, encoding: Encoding, mut held: Held) {
+/// `buffer` covers the socket's buffer, which keeps the size of the largest message. Without room for that the watch ends.
+async fn run(mut socket: WebSocket, start: WatchStart, encoding: Encoding, mut buffer: Reservation) {
     let mut watcher = match start {
         WatchStart::Watcher(watcher) => watcher,
         WatchStart::Refused(event) => {
@@ -67,7 +69,7 @@ async fn run(mut socket: WebSocket, start: WatchStart, encoding: Encoding, mut h
     loop {
         let sent = tokio::select! {
             event = watcher.next_event() => match event {
-                Some(event) if held.resize(event.len()).is_ok() => {
+                Some(event) if event.len() <= SMALL_BYTES_MAX || buffer.try_grow_to(event.len()).is_ok() => {
                     let Ok(sent) = timeout(STALL_LIMIT, socket.send(message(event, encoding))).await else { return };
                     sent
                 }

@@ -26,6 +26,8 @@ const LIMIT_DEFAULT: usize = 500;
 const LIMIT_MAX: usize = 5000;
 /// A page ends after so many reads, however few changes matched: a request takes a fraction of a second.
 const BATCHES_MAX: usize = 40;
+/// About the memory of a change without its objects, as it is read and as JSON.
+const CHANGE_BYTES: usize = 1 << 10;
 /// The changes of one object lie far apart, and each is a read of the disk. So many threads wait for those together.
 const READERS: usize = 11;
 /// The [cuts](HistoryReader::cuts) that each of them passes: together just over a page of changes.
@@ -177,7 +179,8 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
     };
     let (first, last) = table.read(range).await?;
     let (mut next, mut items) = (Some(first.max(resumed.unwrap_or(0))), Items::default());
-    let (mut visible, mut held) = (HashMap::new(), allowance::current());
+    let mut visible = HashMap::new();
+    allowance::reserve_work(if has_objects { 2 * BATCH_BYTES } else { limit * CHANGE_BYTES }).await?;
     for _ in 0..BATCHES_MAX {
         let Some(after) = next.filter(|_| items.count < limit && items.json.len() < BATCH_BYTES) else { break };
         let ((found, more), wanted) = (selection.read(&table, after, last).await?, limit - items.count);
@@ -191,7 +194,6 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
             Ok((items, cut.or(more)))
         };
         (items, next) = table.read(write).await?;
-        held.resize(items.json.len())?;
     }
     let coverage = table.read(|reader| Ok(reader.coverage().clone())).await?;
     let rest = json!({

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
+use api_memory::{NoRoom, Stage};
 use axum::body::Body;
 use axum::response::Response;
 use base64::Engine;
@@ -19,7 +20,8 @@ use super::access::earlier_namespace;
 use super::moment::{Moment, rfc3339_milli};
 use super::table::{BATCH_BYTES, BATCH_ROWS, Table};
 use crate::authorization::Attributes;
-use crate::request::{Context, Query, allowance};
+use crate::request::{Context, Query};
+use crate::response::items::Items;
 use crate::response::negotiation::ResponseFormat;
 use crate::response::table::Form;
 use crate::response::{list, typed, warning};
@@ -118,23 +120,38 @@ impl<'a> Past<'a> {
         }
         let limit = if query.limit == 0 { usize::MAX } else { query.limit };
         let (mut entries, mut after, mut unreadable) = (Vec::new(), self.after.clone(), 0);
-        let (mut held, mut warnings) = (allowance::current(), Vec::new());
+        let account = self.table.api.tenants.current();
+        let mut room = account.reserve(Stage::Selection, BATCH_BYTES, context.deadline).await?;
+        let mut kept_bytes = 0;
+        let mut warnings = Vec::new();
         let mut purged = 0;
         loop {
             let mut batch = self.batch(&prefix, after, limit - entries.len()).await?;
             if let Some(version) = context.custom() {
+                batch.read_bytes = batch.entries.iter().map(|entry| entry.value_len()).sum();
                 Box::pin(custom::serve_all(self.table.api, version, batch.entries.iter_mut().collect())).await?;
             }
             let read = batch.entries.len();
             batch.entries.retain(|entry| filter.selects(kind, entry));
-            held.grow(batch.read_bytes / read.max(1) * batch.entries.len())?;
+            kept_bytes += (batch.read_bytes / read.max(1) + size_of::<Arc<Entry>>()) * batch.entries.len();
             entries.extend(batch.entries);
             warnings.extend(batch.is_excluded.then(|| format!("no history is kept of {}", kind.plural)));
             purged += batch.purged;
             (after, unreadable) = (batch.next, unreadable + batch.unreadable);
-            if after.is_none() || entries.len() == limit {
+            if after.is_none() || entries.len() == limit || (query.limit > 0 && kept_bytes >= BATCH_BYTES) {
                 break;
             }
+            if kept_bytes > account.request_bytes_max() {
+                return Err(NoRoom::TooLarge.into());
+            }
+            room.try_grow_to(kept_bytes + BATCH_BYTES)?;
+        }
+        room.resize(kept_bytes);
+
+        let fitting = query.page_bytes.map(|page| page.count(&account, entries.iter().map(|entry| entry.value_len())));
+        if let Some(count) = fitting.filter(|count| *count < entries.len()) {
+            entries.truncate(count);
+            after = entries.last().map(|entry| entry.key_bytes());
         }
         if unreadable > 0 {
             warnings.push(format!("{unreadable} objects are left out: their key is not in secrets.key"));
@@ -146,14 +163,10 @@ impl<'a> Past<'a> {
         if let Some(after) = after {
             metadata["continue"] = URL_SAFE_NO_PAD.encode([&self.revision.to_be_bytes()[..], &after].concat()).into();
         }
-        let mut response = list::respond(context, format, metadata, entries, self.now_us).await;
+        let mut response =
+            list::respond(context, query, format, metadata, Items::served(entries, room), self.now_us).await?;
         warning::write(response.headers_mut(), &warnings);
-        // The versions stay in memory until the client has taken the last of them.
-        Ok(response.map(|body| {
-            Body::from_stream(body.into_data_stream().inspect(move |_| {
-                let _dropped_with_the_body = &held;
-            }))
-        }))
+        Ok(response)
     }
 
     /// A watch without events: the past does not change. It ends when this member stops.
@@ -187,17 +200,19 @@ fn read_batch(
         return Ok(Batch { is_excluded: true, ..Batch::default() });
     }
     let mut batch = Batch { next: after, ..Batch::default() };
+    let mut bytes = 0;
     for _ in 0..BATCH_ROWS {
         let Some(key) = reader.next_key(prefix, batch.next.as_deref())? else {
             return Ok(Batch { next: None, ..batch });
         };
-        if batch.entries.len() == wanted || batch.read_bytes >= BATCH_BYTES {
+        if batch.entries.len() == wanted || bytes >= BATCH_BYTES {
             break;
         }
         match reader.version_at(&key, revision, keyring)? {
             PastVersion::Present(entry) => {
                 let is_live = reader.live().get(&key).is_some_and(|live| Arc::ptr_eq(live, &entry));
                 batch.read_bytes += if is_live { 0 } else { entry.value_len() };
+                bytes += entry.value_len();
                 batch.entries.push(entry);
             }
             PastVersion::NotDecryptable => batch.unreadable += 1,

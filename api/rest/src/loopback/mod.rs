@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use api_json::Value;
 use api_kinds::registry;
+use api_memory::Stage;
 use api_schema::FieldValidation;
 use futures::future::BoxFuture;
 use raft_state::{Epoch, Revision};
@@ -17,7 +18,7 @@ use crate::handlers::delete::{self, DeleteOptions};
 use crate::handlers::patch::{self, Patch};
 use crate::handlers::update::{self, Change};
 use crate::handlers::{create, decode};
-use crate::request::Context;
+use crate::request::{Context, decoded_size};
 use crate::{Api, Identity, Status, StatusReason, custom, subresources};
 
 /// The caller of a request in process.
@@ -103,6 +104,9 @@ impl Api {
         Box::pin(async move {
             let context = self.context(caller, address)?;
             let name = &address.name;
+            let stored =
+                self.store.snapshot().get(context.key(name).as_bytes()).map(|entry| decoded_size::of_entry(entry));
+            let _work = self.tenants.current().reserve(Stage::Work, stored.unwrap_or(0), caller.deadline).await?;
             match verb {
                 Verb::Create(mut object) => {
                     decode::shape(context.object_type(), &mut object, &[], FieldValidation::Ignore)?;

@@ -3,6 +3,7 @@
 pub(crate) mod allowance;
 pub(crate) mod body;
 mod context;
+pub(crate) mod decoded_size;
 pub(crate) mod header;
 pub(crate) mod info;
 pub(crate) mod list_options;

@@ -42,6 +42,29 @@ pub(crate) struct Query {
     pub(crate) is_resumable: bool,
     /// No parameter: a delete of a collection leaves alone an object that has taken the name of a listed one.
     pub(crate) spares_successors: bool,
+    /// No parameter: the request's extension.
+    pub(crate) page_bytes: Option<PageBytes>,
+}
+
+/// A request extension: a page of a list has at most this many bytes of objects, or one object, and is made in one piece.
+#[derive(Clone, Copy, Debug)]
+pub struct PageBytes(pub usize);
+
+impl PageBytes {
+    /// How many objects of these sizes the page has.
+    pub(crate) fn count(self, account: &api_memory::Account, sizes: impl Iterator<Item = usize>) -> usize {
+        /// What a gRPC message adds to an object: its type, its version, and their tags.
+        const ITEM_BYTES: usize = 128;
+        /// The page is in memory as JSON, as a copy of that, as messages, and encoded.
+        const COPIES: usize = 4;
+        let bytes_max = self.0.min(account.request_bytes_max() / COPIES);
+        let mut bytes = 0;
+        let fitting = sizes.take_while(|size| {
+            bytes += size + ITEM_BYTES;
+            bytes <= bytes_max
+        });
+        fitting.count().max(1)
+    }
 }
 
 /// A request extension: a watch sends its initial objects in the order of their versions, and then a bookmark.

@@ -27,13 +27,15 @@ pub(crate) fn accepts_gzip(accept_encoding: &str) -> bool {
     })
 }
 
-/// Compresses a response that is long enough.
-pub(crate) fn compress(response: Response) -> Response {
+/// Whether a response is long, and not compressed yet.
+pub(crate) fn is_worthwhile(response: &Response) -> bool {
     let is_long = response.extensions().get::<LongBody>().is_some()
         || response.body().size_hint().exact().is_some_and(|bytes| bytes > BYTES_MIN);
-    if !is_long || response.headers().contains_key(header::CONTENT_ENCODING) {
-        return response;
-    }
+    is_long && !response.headers().contains_key(header::CONTENT_ENCODING)
+}
+
+/// Compresses a response.
+pub(crate) fn compress(response: Response) -> Response {
     let (mut head, body) = response.into_parts();
     head.headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     head.headers.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));

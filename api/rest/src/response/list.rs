@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use api_json::{Value, json};
 use api_kinds::Kind;
+use api_memory::UNCOUNTED_BYTES_MAX;
 use api_schema::{cbor, protobuf};
+use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use futures::stream;
@@ -14,11 +16,14 @@ use raft_state::Entry;
 use serde::Deserialize;
 
 use super::compression::LongBody;
+use super::items::Items;
 use super::negotiation::{Encoding, ResponseFormat};
+use super::stall::EndsWhenUnread;
 use super::table::{Form, TablePrinter, partial};
 use super::writer::typed;
-use super::{stall, yaml};
-use crate::request::{Context, allowance};
+use super::yaml;
+use crate::Status;
+use crate::request::{Context, Query, allowance};
 use crate::storage::{cached_forms, codec};
 
 /// Approximate size of the chunks of a body.
@@ -29,11 +34,18 @@ const MEASURED_AT_ONCE: usize = 64;
 
 type EncodeItem = Box<dyn Fn(&Arc<Entry>) -> Bytes + Send + Sync>;
 
+/// A list of up to this many stored bytes is made in one piece. It is the size from which responses are compressed.
+const WHOLE_BYTES_MAX: usize = 128 * 1024;
+
+/// A response extension: the number of objects in a list.
+#[derive(Clone, Copy, Debug)]
+pub struct ItemCount(pub usize);
+
 /// The chunks of a body.
 struct Chunks {
     /// What stands before the first item; `None` after the first chunk.
     head: Option<Vec<u8>>,
-    entries: std::vec::IntoIter<Arc<Entry>>,
+    items: Items,
     encode: EncodeItem,
     encoding: Encoding,
     /// How the JSON of an item begins, up to its `metadata`, where that is left out.
@@ -43,36 +55,50 @@ struct Chunks {
 /// The response with a list of objects.
 pub(crate) async fn respond(
     context: &Context,
+    query: &Query,
     format: ResponseFormat,
     metadata: Value,
-    entries: Vec<Arc<Entry>>,
+    items: Items,
     now_us: i64,
-) -> Response {
+) -> Result<Response, Status> {
+    let count = items.len();
+    let whole_bytes_max = if query.page_bytes.is_some() { usize::MAX } else { WHOLE_BYTES_MAX };
+    let add = |bytes: usize, entry: &Arc<Entry>| Some(bytes + entry.value_len()).filter(|sum| *sum <= whole_bytes_max);
+    let whole_bytes = items.iter().try_fold(0, add);
+
     let (empty, encode) = (empty_list(context, format.form, metadata), item_encoder(context, format, now_us));
     let encoding = format.encoding;
     let head = match encoding {
-        Encoding::Protobuf => protobuf_head(&empty, &entries, &encode).await,
-        Encoding::Cbor => cbor::list_head(&empty, entries.len()),
-        Encoding::Yaml if entries.is_empty() => yaml::encode(&empty).into(),
+        Encoding::Protobuf => protobuf_head(&empty, items.clone(), &encode).await?,
+        Encoding::Cbor => cbor::list_head(&empty, count),
+        Encoding::Yaml if count == 0 => yaml::encode(&empty).into(),
         Encoding::Yaml => yaml::list_head(empty).into(),
         Encoding::Json => empty.to_string().trim_end_matches("]}").into(),
     };
     let kind = context.kind;
     let type_fields = (format.form == Form::Plain && !kind.is_custom())
         .then(|| format!(r#"{{"kind":"{}","apiVersion":"{}","#, kind.kind, kind.api_version()));
-    let mut chunks = Chunks { head: Some(head), entries: entries.into_iter(), encode, encoding, type_fields };
-    let first = chunks.next().unwrap_or_default();
-    if chunks.entries.len() == 0 {
-        return typed(StatusCode::OK, encoding.media_type(), first, &[]);
-    }
-    let mut held = allowance::current();
-    held.force(first.len() + size_of_val(chunks.entries.as_slice()));
-    let body = stall::body(stream::iter(std::iter::once(first).chain(chunks).inspect(move |_| {
-        let _dropped_with_the_chunks = &held;
-    })));
-    let mut response = typed(StatusCode::OK, encoding.media_type(), body, &[]);
-    response.extensions_mut().insert(LongBody);
-    response
+    let mut chunks = Chunks { head: Some(head), items, encode, encoding, type_fields };
+
+    let mut response = if let Some(bytes) = whole_bytes {
+        // Such a list is at most one batch.
+        chunks.items.prepare().await?;
+        if bytes > UNCOUNTED_BYTES_MAX {
+            allowance::reserve_work(bytes).await?;
+        }
+        typed(StatusCode::OK, encoding.media_type(), chunks.next(usize::MAX).unwrap_or_default(), &[])
+    } else {
+        let body = Body::from_stream(stream::try_unfold(chunks, |mut chunks| async move {
+            chunks.items.prepare().await.map_err(|status| status.message)?;
+            Ok::<_, String>(chunks.next(CHUNK_BYTES).map(|chunk| (chunk, chunks)))
+        }));
+        let mut response = typed(StatusCode::OK, encoding.media_type(), body, &[]);
+        response.extensions_mut().insert(LongBody);
+        response.extensions_mut().insert(EndsWhenUnread);
+        response
+    };
+    response.extensions_mut().insert(ItemCount(count));
+    Ok(response)
 }
 
 /// An object as an item of its list. As in kube-apiserver, only custom objects say their `kind` and `apiVersion` there.
@@ -127,30 +153,30 @@ fn metadata_only(json: &[u8]) -> Value {
 }
 
 /// The envelope, which says the length of all that follows, and the metadata.
-async fn protobuf_head(list: &Value, entries: &[Arc<Entry>], encode: &EncodeItem) -> Vec<u8> {
+async fn protobuf_head(list: &Value, mut items: Items, encode: &EncodeItem) -> Result<Vec<u8>, Status> {
     let metadata = protobuf::list_head(&list["metadata"]);
     let mut length = metadata.len();
-    for some in entries.chunks(MEASURED_AT_ONCE) {
-        length += some
-            .iter()
-            .map(|entry| encode(entry).len())
+    while items.len() > 0 {
+        items.prepare().await?;
+        length += std::iter::from_fn(|| items.next_ready())
+            .take(MEASURED_AT_ONCE)
+            .map(|entry| encode(&entry).len())
             .map(|item| protobuf::list_item(item).len() + item)
             .sum::<usize>();
         tokio::task::yield_now().await;
     }
     let text = |field| api_kinds::path::text(list, field);
-    [protobuf::envelope(text("apiVersion"), text("kind"), length), metadata].concat()
+    Ok([protobuf::envelope(text("apiVersion"), text("kind"), length), metadata].concat())
 }
 
-impl Iterator for Chunks {
-    type Item = Bytes;
-
-    fn next(&mut self) -> Option<Bytes> {
+impl Chunks {
+    /// The next chunk of the objects that are ready.
+    fn next(&mut self, bytes_max: usize) -> Option<Bytes> {
         let mut is_first = self.head.is_some();
-        let mut chunk = self.head.take().or_else(|| (self.entries.len() > 0).then(Vec::new))?;
+        let mut chunk = self.head.take().or_else(|| (self.items.len() > 0).then(Vec::new))?;
         let (mut items, mut bytes) = (Vec::new(), 0);
-        while bytes < CHUNK_BYTES
-            && let Some(entry) = self.entries.next()
+        while bytes < bytes_max
+            && let Some(entry) = self.items.next_ready()
         {
             let item = (self.encode)(&entry);
             // Room for a tag and a length, or for a comma and the end.
@@ -173,7 +199,7 @@ impl Iterator for Chunks {
             }
             chunk.extend_from_slice(&item);
         }
-        if self.entries.len() == 0 && self.encoding == Encoding::Json {
+        if self.items.len() == 0 && self.encoding == Encoding::Json {
             chunk.extend_from_slice(b"]}\n");
         }
         Some(chunk.into())

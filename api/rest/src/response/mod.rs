@@ -2,6 +2,7 @@
 
 pub(crate) mod accounted;
 pub(crate) mod compression;
+pub(crate) mod items;
 pub(crate) mod list;
 pub(crate) mod negotiation;
 pub(crate) mod pretty;

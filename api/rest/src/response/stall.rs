@@ -4,25 +4,29 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use axum::body::Body;
-use bytes::Bytes;
-use futures::stream::{self, BoxStream, Stream, StreamExt};
+use axum::body::{Body, BodyDataStream};
+use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
 
 /// A stream is ended when its client has taken nothing for this long, or at most twice as long: the time of a whole request.
 pub(crate) const STALL_LIMIT: Duration = Duration::from_secs(60);
 
+/// Marks a response that is ended when its client stalls.
+#[derive(Clone, Copy)]
+pub(crate) struct EndsWhenUnread;
+
 struct Shared {
     /// `None` once it has stalled.
-    chunks: Option<BoxStream<'static, Bytes>>,
-    /// Whether the stream has nothing to send, and is not waiting for the client.
+    chunks: Option<BodyDataStream>,
+    /// Whether the stream has nothing to send or no room for it, and is not waiting for the client.
     is_idle: bool,
     has_advanced: bool,
 }
 
-/// A body of these chunks, which are dropped when the client stalls.
-pub(crate) fn body(chunks: impl Stream<Item = Bytes> + Send + 'static) -> Body {
-    let shared = Arc::new(Mutex::new(Shared { chunks: Some(chunks.boxed()), is_idle: false, has_advanced: false }));
+/// The same body, which is dropped when the client stalls.
+pub(crate) fn body(body: Body) -> Body {
+    let shared =
+        Arc::new(Mutex::new(Shared { chunks: Some(body.into_data_stream()), is_idle: false, has_advanced: false }));
     let watched = Arc::downgrade(&shared);
     // The server does not poll a body that it cannot send, so another task has to look.
     let watchdog = AbortOnDrop(tokio::spawn(async move {
@@ -38,10 +42,12 @@ pub(crate) fn body(chunks: impl Stream<Item = Bytes> + Send + 'static) -> Body {
     }));
     Body::from_stream(stream::poll_fn(move |context| {
         let (_dropped_with_the_body, mut shared) = (&watchdog, shared.lock());
-        let Some(chunks) = &mut shared.chunks else { return Poll::Ready(Some(Err("the client has stopped reading"))) };
+        let Some(chunks) = &mut shared.chunks else {
+            return Poll::Ready(Some(Err(axum::Error::new("the client has stopped reading"))));
+        };
         let next = chunks.poll_next_unpin(context);
         (shared.is_idle, shared.has_advanced) = (next.is_pending(), true);
-        next.map(|chunk| chunk.map(Ok))
+        next
     }))
 }
 

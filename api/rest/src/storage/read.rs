@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use api_kinds::Kind;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
-use raft_state::store::{PastRead, ReadError, ReadLevel};
+use api_memory::{PastError, Reservation};
+use raft_state::store::{PastRead, PastState, ReadError, ReadLevel};
 use raft_state::{KeyRange, Snapshot};
 
 use crate::request::{Context, Query};
@@ -12,16 +13,31 @@ use crate::{Api, Status};
 
 /// A snapshot by the query's `resourceVersion`: linearizable without one, this member's own for 0, else at least that revision.
 pub(crate) async fn fresh(api: &Api, context: &Context, query: &Query) -> Result<Snapshot, Status> {
-    snapshot(api, context, query, query.resource_version_match.as_deref() == Some("Exact")).await
+    let snapshot = at_least(api, context, query).await?;
+    match revision(query)? {
+        Some(revision @ 1..) if query.resource_version_match.as_deref() == Some("Exact") => {
+            let read = PastRead::of(KeyRange::prefix(context.prefix().into()), revision);
+            Ok(Box::pin(past(api, context, read)).await?.0.snapshot)
+        }
+        _ => Ok(snapshot),
+    }
 }
 
-/// As [`fresh`]; with `exact` the objects under the request's prefix are of exactly the query's revision.
-pub(crate) async fn snapshot(api: &Api, context: &Context, query: &Query, exact: bool) -> Result<Snapshot, Status> {
+/// Reads at an exact revision. The reservation covers the old versions.
+pub(crate) async fn past(api: &Api, context: &Context, read: PastRead) -> Result<(PastState, Reservation), Status> {
+    let revision = read.revision;
+    api.tenants.current().read_past(&*api.store, read, context.deadline).await.map_err(|error| match error {
+        PastError::Read(error) => Status::from_read_error(&error, Some(revision)),
+        PastError::NoRoom(refusal) => refusal.into(),
+    })
+}
+
+/// As [`fresh`], whatever the query's `resourceVersionMatch`.
+pub(crate) async fn at_least(api: &Api, context: &Context, query: &Query) -> Result<Snapshot, Status> {
     let level = match revision(query)? {
         None if query.is_confirmed => return Ok(api.store.snapshot()),
         None => ReadLevel::Linearizable,
         Some(0) => return Ok(api.store.snapshot()),
-        Some(revision) if exact => ReadLevel::Exact(revision),
         Some(revision) => ReadLevel::AtLeast(revision),
     };
     let requested = match level {
@@ -33,12 +49,7 @@ pub(crate) async fn snapshot(api: &Api, context: &Context, query: &Query, exact:
         Some(_) => context.deadline.min(Instant::now() + Duration::from_secs(3)),
         None => context.deadline,
     };
-    let read = async {
-        let ReadLevel::Exact(revision) = level else { return api.store.read(level, deadline).await };
-        let past = PastRead::of(KeyRange::prefix(context.prefix().into()), revision);
-        Ok(api.store.read_past(past, deadline).await?.snapshot)
-    };
-    match tokio::time::timeout_at(deadline.into(), read).await {
+    match tokio::time::timeout_at(deadline.into(), api.store.read(level, deadline)).await {
         Ok(Ok(snapshot)) if requested.is_none() && !is_defined(context.kind, &snapshot) => Err(Status::no_such_path()),
         Ok(Ok(snapshot)) => Ok(snapshot),
         Ok(Err(error)) => Err(Status::from_read_error(&error, requested)),

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 
 use api_kinds::Kind;
 use parking_lot::Mutex;
-use raft_state::store::{BoxFuture, Cursor, EventBatch, Store, WatchError};
+use raft_state::store::{BoxFuture, Cursor, DiskReadLimit, EventBatch, Store, WatchError};
 use raft_state::{Entry, Event, Revision};
 use tokio::sync::Notify;
 
@@ -69,7 +69,7 @@ impl WatchIndex {
         };
         *known = Arc::downgrade(&dispatcher);
         let (store, value) = (store.clone(), value.to_owned());
-        Ok(Box::new(IndexedCursor { store, dispatcher, prefix, value, position: after, source }))
+        Ok(Box::new(IndexedCursor { store, dispatcher, prefix, value, position: after, source, limit: None }))
     }
 }
 
@@ -166,6 +166,7 @@ struct IndexedCursor {
     /// Every event up to this revision was taken.
     position: Revision,
     source: Source,
+    limit: Option<Arc<dyn DiskReadLimit>>,
 }
 
 enum Source {
@@ -214,6 +215,9 @@ impl IndexedCursor {
                 (_, false) => {
                     self.dispatcher.lock().remove(&self.value, id);
                     self.source = Source::Store(self.store.watch(self.prefix.as_bytes(), self.position)?);
+                    if let Some(limit) = self.limit.take() {
+                        self.limit_disk_reads(limit);
+                    }
                 }
             }
         }
@@ -221,6 +225,13 @@ impl IndexedCursor {
 }
 
 impl Cursor for IndexedCursor {
+    fn limit_disk_reads(&mut self, limit: Arc<dyn DiskReadLimit>) {
+        if let Source::Store(cursor) = &mut self.source {
+            cursor.limit_disk_reads(limit.clone());
+        }
+        self.limit = Some(limit);
+    }
+
     fn next(&mut self, max: usize) -> BoxFuture<'_, Result<EventBatch, WatchError>> {
         Box::pin(async move {
             let batch = self.next_batch(max).await?;

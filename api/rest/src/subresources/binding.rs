@@ -15,7 +15,7 @@ use raft_state::{Entry, Expect, Revision};
 
 use crate::admission::{self, Operation, Request};
 use crate::handlers::decode;
-use crate::request::{Context, RequestBody, Resource, allowance};
+use crate::request::{Context, RequestBody, Resource};
 use crate::storage::codec::EncodedObject;
 use crate::storage::partial_object::PartialObject;
 use crate::storage::retry::{self, AnswerBasis};
@@ -70,8 +70,6 @@ async fn apply_binding(api: &Api, context: &Context, name: &str, mut binding: Bi
     let binding = &binding;
     let once = |entry: Arc<Entry>| async move {
         let encoded = encode_bound(api, context, name, binding, &entry).map_err(WriteError::OnSnapshot)?;
-        let mut held = allowance::current();
-        held.grow(encoded.json.len()).map_err(WriteError::Final)?;
         if context.dry_run {
             return Ok((entry.mod_revision, AnswerBasis::Snapshot));
         }

@@ -1,12 +1,14 @@
 //! What one request, and one tenant, can take of a master.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api_json::{Value, json};
+use api_memory::Pool;
 use api_rest::Identity;
 use axum::body::Body;
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::{FutureExt, StreamExt, stream};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use tower::ServiceExt;
@@ -14,6 +16,7 @@ use tower::ServiceExt;
 use crate::server::{Server, Watch};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const POOL_BYTES: usize = 48 << 20;
 const REVIEWS: &str = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
 
 /// A server at which the group `tenants` may do everything.
@@ -26,6 +29,26 @@ async fn with_tenants() -> Server {
     server.post("/apis/rbac.authorization.k8s.io/v1/clusterroles", &role).await.ok();
     server.post("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", &binding).await.ok();
     server
+}
+
+/// The same with the pool of a master of 256 MiB.
+async fn small_master() -> (Server, Arc<Pool>) {
+    let pool = Arc::<Pool>::default();
+    pool.resize(POOL_BYTES, false);
+    let server = with_tenants().await;
+    (server.member(server.store.clone(), |config| config.memory = pool.clone()).await, pool)
+}
+
+/// Reads a response as a connection does, which keeps no chunk.
+async fn read(response: Response<Body>, pool: &Pool) -> Vec<u8> {
+    let mut chunks = response.into_body().into_data_stream();
+    let mut whole = Vec::new();
+    while let Some(chunk) = chunks.next().await {
+        tokio::task::yield_now().await;
+        assert!(pool.used_bytes() <= POOL_BYTES);
+        whole.extend_from_slice(&chunk.unwrap());
+    }
+    whole
 }
 
 fn ask(
@@ -99,17 +122,22 @@ async fn unfinished_bodies_use_up_their_tenants_allowance_only() {
     let server = with_tenants().await;
     let server = server.member(server.store.clone(), |config| config.request_timeout = Duration::from_secs(600)).await;
     let (account, piece) = (|name| format!("system:serviceaccount:shop:{name}"), Bytes::from(vec![b' '; 2 << 20]));
+    let create = async |user: &str, bytes| {
+        let map = json!({"metadata": {"generateName": "m"}, "data": {"a": "x".repeat(bytes)}});
+        ask(&server, user, Method::POST, MAPS, map.to_string().into()).await.status().as_u16()
+    };
     let mut open = Vec::new();
     for _ in 0..64 {
-        assert_eq!(code_of(&server, &account("b")).await, 200);
+        assert_eq!(create(&account("b"), 100_000).await, 201);
         let mut request = Box::pin(ask(&server, &account("a"), Method::POST, REVIEWS, unfinished(piece.clone())));
         assert!(futures::poll!(&mut request).is_pending());
         open.push(request);
     }
-    assert_eq!(code_of(&server, &account("b")).await, 429);
-    assert_eq!(code_of(&server, "jane").await, 200);
+    assert_eq!(create(&account("b"), 100_000).await, 429);
+    assert_eq!(create(&account("b"), 100).await, 201, "small requests have a reserve");
+    assert_eq!(create("jane", 100_000).await, 201);
     drop(open);
-    assert_eq!(code_of(&server, &account("b")).await, 200);
+    assert_eq!(create(&account("b"), 100_000).await, 201);
 }
 
 #[tokio::test]
@@ -130,14 +158,84 @@ async fn chunks_count_until_the_client_has_them() {
     let (server, path) = (with_tenants().await, format!("{MAPS}?watch=1"));
     server.post(MAPS, &large_map("large")).await.ok();
     let mut unsent = Vec::new();
-    while code_of(&server, "jane").await == 200 {
+    let mut waiting = loop {
         let mut watch = ask(&server, "jane", Method::GET, &path, Body::empty()).await;
-        unsent.push(watch.frame().await.unwrap().unwrap());
+        let Some(piece) = watch.frame().now_or_never() else { break watch };
+        unsent.push(piece);
         assert!(unsent.len() < 140, "128 MiB are 135 of these");
-    }
+    };
     assert!(unsent.len() > 130, "{}", unsent.len());
-    drop(unsent);
     assert_eq!(code_of(&server, "jane").await, 200);
+    assert!(ask(&server, "john", Method::GET, &path, Body::empty()).await.frame().await.unwrap().is_ok());
+    drop(unsent);
+    assert!(waiting.frame().await.unwrap().is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn lists_that_exceed_the_pool_together_are_all_whole() {
+    let (server, pool) = small_master().await;
+    for name in ["a", "b"] {
+        server.post(MAPS, &large_map(name)).await.ok();
+    }
+    let expected = server.get(MAPS).await.body;
+    let list = async |_| read(ask(&server, "jane", Method::GET, MAPS, Body::empty()).await, &pool).await == expected;
+    assert!(futures::future::join_all((0..100).map(list)).await.into_iter().all(|is_whole| is_whole));
+    drop(expected);
+    assert_eq!(pool.used_bytes(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_versions_are_paged_by_their_bytes() {
+    let (server, pool) = small_master().await;
+    let names: Vec<_> = (10..30).map(|number| format!("m{number}")).collect();
+    let mut revision = String::new();
+    for name in &names {
+        revision =
+            server.post(MAPS, &large_map(name)).await.ok()["metadata"]["resourceVersion"].as_str().unwrap().into();
+    }
+    let deleted = read(ask(&server, "jane", Method::DELETE, MAPS, Body::empty()).await, &pool).await;
+    assert_eq!(api_json::from_slice::<Value>(&deleted).unwrap()["items"].as_array().unwrap().len(), names.len());
+    server.post(MAPS, &large_map("m25-later")).await.ok();
+    (0..2).for_each(|_| server.store.drop_old());
+
+    let exact = format!("resourceVersionMatch=Exact&resourceVersion={revision}");
+    assert_eq!(ask(&server, "jane", Method::GET, &format!("{MAPS}?{exact}"), Body::empty()).await.status(), 413);
+    for (selector, expected) in [("", &names[..]), ("metadata.name%3Dm29", &names[19..])] {
+        let mut listed = Vec::new();
+        let mut next = Some(exact.clone());
+        while let Some(query) = next {
+            let path = format!("{MAPS}?limit=500&fieldSelector={selector}&{query}");
+            let page = read(ask(&server, "jane", Method::GET, &path, Body::empty()).await, &pool).await;
+            assert!(page.len() < 8 << 20);
+            let page: Value = api_json::from_slice(&page).unwrap();
+            let items = page["items"].as_array().unwrap().iter();
+            listed.extend(items.map(|item| item["metadata"]["name"].as_str().unwrap().to_owned()));
+            next = page["metadata"]["continue"].as_str().map(|token| format!("continue={token}"));
+        }
+        assert_eq!(listed, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn under_pressure_only_large_lists_are_refused() {
+    let (server, pool) = small_master().await;
+    for number in 0..8 {
+        server.post(MAPS, &large_map(&format!("m{number}"))).await.ok();
+    }
+    pool.resize(POOL_BYTES, true);
+    for (method, suffix, expected) in
+        [(Method::GET, "", 429), (Method::GET, "?limit=2", 200), (Method::DELETE, "/m0", 200)]
+    {
+        let response = ask(&server, "jane", method, &format!("{MAPS}{suffix}"), Body::empty()).await;
+        assert_eq!(response.status(), expected, "{suffix}");
+    }
+}
+
+#[tokio::test]
+async fn a_body_that_would_decode_to_more_than_the_pool_is_refused() {
+    let (server, _) = small_master().await;
+    let body = format!(r#"{{"a":[{}0]}}"#, "0,".repeat(1_000_000));
+    assert_eq!(ask(&server, "jane", Method::POST, MAPS, body.into()).await.status(), 413);
 }
 
 #[tokio::test(start_paused = true)]

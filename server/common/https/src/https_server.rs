@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, bail};
 use api_rest::access::cross_site_refusal;
 use axum::Router;
 use axum::body::Body;
@@ -96,7 +96,16 @@ async fn connection(
     let (mut stream, client) = ConnectionIdentity::of(stream, &*tls, &revocations);
     let Some((protocol, first)) = first_bytes(&mut stream, HTTP1_IDLE_LIMIT, &mut stop).await? else { return Ok(()) };
     let last_answer = LastAnswer::new(protocol, &stop);
-    let service = Arc::new(Service { router, gate, address, client, last_answer, refused: Notify::new() });
+    let reader = api_memory::Connection::default();
+    let service = Arc::new(Service {
+        reader: reader.clone(),
+        router,
+        gate,
+        address,
+        client,
+        last_answer,
+        refused: Notify::new(),
+    });
     let redirect = service.clone().redirect_due();
     let service = service_fn(move |request| service.clone().respond(request));
     let streams = OpenStreams::default();
@@ -119,10 +128,12 @@ async fn connection(
     let (stream, cork) = cork(stream, protocol);
     let stream = TokioIo::new(LongUriRewriter::new(stream, first));
     let connection = builder.serve_connection_with_upgrades(stream, service).into_owned();
-    streams
-        .batch_writes(cork.run(graceful_shutdown::serve_until(connection, protocol, stop, redirect)))
-        .await
-        .map_err(|error| anyhow!(error))
+    let served = streams.batch_writes(cork.run(graceful_shutdown::serve_until(connection, protocol, stop, redirect)));
+    tokio::select! {
+        biased;
+        ended = served => ended.map_err(|error| anyhow!(error)),
+        () = reader.stalled() => bail!("the client does not read, and other requests need its memory"),
+    }
 }
 
 /// Lets only a few new connections begin each time the runtime has gone through its ready tasks. When thousands of nodes connect at
@@ -136,6 +147,7 @@ async fn pace_handshake() {
 
 /// What the requests of one connection share.
 struct Service {
+    reader: api_memory::Connection,
     router: Router,
     gate: CatchUpGate,
     address: SocketAddr,
@@ -158,6 +170,7 @@ impl Service {
         }
         let extensions = request.extensions_mut();
         extensions.insert(self.address);
+        extensions.insert(self.reader.clone());
         self.client.insert_into(extensions);
         let span = request_span(&request);
         let mut response = containment::respond(is_grpc, || {

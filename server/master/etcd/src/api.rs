@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api_memory::{Account, Pool};
 use api_proto::etcd::etcdserverpb as pb;
 use bytes::Bytes;
 use raft_state::store::{ReadLevel, Store, StoreStatus};
@@ -38,12 +39,16 @@ pub struct Options {
     pub read_only: Option<Bytes>,
     /// Limits, tokens and the quota.
     pub settings: Settings,
+    /// The memory of requests, which the other APIs of this process share.
+    pub memory: Arc<Pool>,
 }
 
 /// The etcd v3 API of one member.
 pub struct EtcdApi {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) member: Arc<dyn LocalMember>,
+    /// All clients share one account.
+    pub(crate) account: Account,
     pub(crate) hub: Arc<WatchHub>,
     pub(crate) settings: Settings,
     pub(crate) reconfig_check: Option<ReconfigCheck>,
@@ -65,9 +70,11 @@ impl EtcdApi {
     pub fn new(options: Options) -> Arc<Self> {
         let cluster_id =
             options.settings.cluster_id.unwrap_or_else(|| xxhash_rust::xxh3::xxh3_64(options.cluster_id.as_bytes()));
+        let account = options.memory.account();
         Arc::new(Self {
             headers: Arc::new(Headers { cluster_id, status: options.store.status() }),
-            hub: WatchHub::start(&options.store),
+            hub: WatchHub::start(&options.store, account.clone()),
+            account,
             history_size: HistorySize::start(&options.store, options.settings.quota_bytes),
             reconfig_check: options.settings.checks_reconfig.then(|| ReconfigCheck::start(options.store.status())),
             gateway_calls: Arc::new(Semaphore::new(options.settings.streams_max as usize)),

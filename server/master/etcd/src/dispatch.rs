@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use api_memory::{Reservation, Stage};
 use api_proto::etcd::etcdserverpb as pb;
 use bytes::Bytes;
 use futures::FutureExt;
@@ -20,7 +21,7 @@ use crate::EtcdApi;
 use crate::api::{KV_TIMEOUT, while_connected};
 use crate::auth::Caller;
 use crate::gateway;
-use crate::grpc::{self, Body, FrameStream};
+use crate::grpc::{self, Body, FrameStream, LazyMessage};
 use crate::health::HealthCheckRequest;
 use crate::status::{Code, Status};
 
@@ -28,6 +29,9 @@ use crate::status::{Code, Status};
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const TXN: &str = "/etcdserverpb.KV/Txn";
+
+/// The copies of a long message: in the command, in the log entry, and on the way to another member.
+const MESSAGE_COPIES: usize = 3;
 
 fn error_response(is_grpc: bool, status: &Status) -> Response<Body> {
     if is_grpc { grpc::status_response(status) } else { gateway::error_response(status) }
@@ -42,11 +46,17 @@ impl EtcdApi {
     {
         let is_grpc = is_grpc(&request);
         let (parts, body) = request.into_parts();
+        // Renewals and health checks do not wait for memory.
+        let path = parts.uri.path();
+        let is_urgent =
+            path.ends_with("/LeaseKeepAlive") || path.ends_with("/keepalive") || path.ends_with("Health/Watch");
+        let paced = |body: Body| if is_urgent { body } else { body.paced(&self.account) };
         if is_grpc {
-            return self.grpc_call(parts, body).await;
+            return self.clone().grpc_call(parts, body).await.map(paced);
         }
-        if gateway::is_gateway(parts.uri.path()) {
-            return self.gateway(parts, body.map_err(|error| error.to_string()).boxed_unsync()).await;
+        if gateway::is_gateway(path) {
+            let body = body.map_err(|error| error.to_string()).boxed_unsync();
+            return self.clone().gateway(parts, body).await.map(paced);
         }
         let query = parts.uri.query().unwrap_or_default();
         Box::pin(self.http_endpoint(parts.uri.path(), query)).await
@@ -84,9 +94,9 @@ impl EtcdApi {
         let deadline = Instant::now() + limit.map_or(KV_TIMEOUT, |limit| limit.min(KV_TIMEOUT));
         let status = &self.headers.status;
         let result = match parts.uri.path() {
-            PUT => return grpc::unary_response(while_connected(status, self.call_put(body, deadline)).await),
+            PUT => return grpc::lazy_response(while_connected(status, self.call_put(body, deadline)).await),
             RANGE => while_connected(status, self.call_range(body, deadline)).await,
-            TXN => return grpc::unary_response(while_connected(status, self.call_txn(body, deadline)).await),
+            TXN => return grpc::lazy_response(while_connected(status, self.call_txn(body, deadline)).await),
             path => Box::pin(self.call_other(path, body, needs_leader, limit, Caller::of(&parts))).await,
         };
         result.unwrap_or_else(|status| grpc::status_response(&status))
@@ -136,12 +146,28 @@ impl EtcdApi {
         error_response(is_grpc, &Status::from(panic))
     }
 
-    async fn call_put<B>(&self, body: B, deadline: Instant) -> Result<pb::PutResponse, Status>
+    /// Reads the message of a unary call, and waits for the room to work on it.
+    async fn read_message<B>(&self, body: B, deadline: Instant) -> Result<(RawMessage, Option<Reservation>), Status>
     where
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
-        self.put(grpc::decode(grpc::unary(body, self.settings.message_max()).await?)?, deadline).await
+        let (message, mut room) = grpc::unary(body, self.settings.message_max(), &self.account).await?;
+        if room.is_some() {
+            room = Some(
+                Box::pin(self.account.reserve(Stage::Work, (1 + MESSAGE_COPIES) * message.len(), deadline)).await?,
+            );
+        }
+        Ok((RawMessage(message), room))
+    }
+
+    async fn call_put<B>(&self, body: B, deadline: Instant) -> Result<LazyMessage, Status>
+    where
+        B: http_body::Body<Data = Bytes> + Unpin,
+        B::Error: fmt::Display,
+    {
+        let (message, _work) = self.read_message(body, deadline).await?;
+        self.put(message.parse()?, deadline).await
     }
 
     async fn call_range<B>(self: &Arc<Self>, body: B, deadline: Instant) -> Result<Response<Body>, Status>
@@ -149,24 +175,26 @@ impl EtcdApi {
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
-        let request: pb::RangeRequest = grpc::decode(grpc::unary(body, self.settings.message_max()).await?)?;
+        let (message, _room) = grpc::unary(body, self.settings.message_max(), &self.account).await?;
+        let request: pb::RangeRequest = grpc::decode(message)?;
         if request.range_end.is_empty() {
-            return Ok(grpc::unary_response(self.range(request, deadline).await));
+            return Ok(grpc::lazy_response(self.range(request, deadline).await));
         }
         // A long range gets a task of its own: the task of the connection has other calls to serve.
         let api = self.clone();
-        let range = async move { grpc::unary_response(api.range(request, deadline).await) };
+        let range = async move { grpc::lazy_response(api.range(request, deadline).await) };
         let answer = tokio::spawn(contain_future(Part::Request, range)).await;
         let answer = answer.map_err(|error| Status::new(Code::Internal, format!("etcdserver: {error}")))?;
         Ok(answer?)
     }
 
-    async fn call_txn<B>(&self, body: B, deadline: Instant) -> Result<pb::TxnResponse, Status>
+    async fn call_txn<B>(&self, body: B, deadline: Instant) -> Result<LazyMessage, Status>
     where
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
-        self.txn(grpc::decode(grpc::unary(body, self.settings.message_max()).await?)?, deadline).await
+        let (message, _work) = self.read_message(body, deadline).await?;
+        self.txn(message.parse()?, deadline).await
     }
 
     async fn call_other<B>(
@@ -192,7 +220,7 @@ impl EtcdApi {
             }
             _ => {}
         }
-        let message = RawMessage(grpc::unary(body, self.settings.message_max()).await?);
+        let (message, _work) = self.read_message(body, deadline).await?;
         let call: BoxFuture<'_, Result<Response<Body>, Status>> = match service {
             "etcdserverpb.KV" => Box::pin(self.kv_call(method, message, deadline)),
             "etcdserverpb.Lease" => Box::pin(self.lease_call(method, message, deadline)),
@@ -209,7 +237,7 @@ impl EtcdApi {
 
     async fn kv_call(&self, method: &str, message: RawMessage, deadline: Instant) -> Result<Response<Body>, Status> {
         match method {
-            "DeleteRange" => unary(self.delete_range(message.parse()?, deadline).await),
+            "DeleteRange" => Ok(grpc::lazy_response(self.delete_range(message.parse()?, deadline).await)),
             "Compact" => unary(self.compact(message.parse()?, deadline).await),
             "RangeStream" => self.range_stream(message.parse()?, deadline).await.map(|pieces| self.stream(pieces)),
             _ => Err(Status::unknown_method("etcdserverpb.KV", method)),
@@ -255,7 +283,7 @@ impl EtcdApi {
             "Alarm" => unary(self.alarm(message.parse()?, deadline).await),
             // Compaction frees the space itself.
             "Defragment" => unary(Ok(pb::DefragmentResponse { header: None })),
-            "Snapshot" => Ok(self.stream(self.snapshot())),
+            "Snapshot" => Ok(self.stream(self.snapshot(deadline).await?)),
             "MoveLeader" => unary(self.move_leader(message.parse()?, deadline).await),
             "Downgrade" => unary(self.downgrade(&message.parse()?)),
             _ => Err(Status::unknown_method("etcdserverpb.Maintenance", method)),

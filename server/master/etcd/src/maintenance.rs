@@ -60,10 +60,10 @@ impl EtcdApi {
             Ok(revision) => revision,
         };
         let compacted = latest.compacted();
-        let state = self.state_at(&latest, PastRead::of(KeyRange::ALL, revision), deadline).await?.snapshot;
+        let (state, _room) = self.state_at(&latest, PastRead::of(KeyRange::ALL, revision), deadline).await?;
         Ok(pb::HashKvResponse {
             header: Some(self.header(current)),
-            hash: keyspace_hash(state).await?,
+            hash: keyspace_hash(state.snapshot).await?,
             compact_revision: if compacted == 0 { -1 } else { signed(compacted) },
             hash_revision: signed(revision),
         })

@@ -2,7 +2,9 @@
 //! it.
 
 use std::task::{Context, Poll, ready};
+use std::time::Instant;
 
+use api_memory::{Reservation, Stage};
 use api_proto::etcd::etcdserverpb as pb;
 use bytes::{Bytes, BytesMut};
 use raft_backup::etcd::Export;
@@ -14,16 +16,19 @@ use crate::{CLUSTER_VERSION, EtcdApi};
 
 /// Chunks that are made before the client reads them: enough to keep a connection busy, with a bounded memory.
 const CHUNKS_AHEAD: usize = 4;
+/// The room for those chunks, if each has a large value.
+const AHEAD_BYTES: usize = 8 << 20;
 
 impl EtcdApi {
     /// A snapshot of this member's state. As in etcd it needs no quorum, so that a last surviving member can be saved.
-    pub(crate) fn snapshot(&self) -> Box<dyn FrameStream> {
+    pub(crate) async fn snapshot(&self, deadline: Instant) -> Result<Box<dyn FrameStream>, Status> {
+        let room = self.account.reserve(Stage::Selection, AHEAD_BYTES, deadline).await?;
         let state = self.store.snapshot();
         let header = self.header(state.revision());
         let (chunks, receive) = mpsc::channel(CHUNKS_AHEAD);
         let version = self.settings.versions_snapshots.then_some(CLUSTER_VERSION);
         tokio::task::spawn_blocking(move || export(Export::with_version(&state, version), &chunks));
-        Box::new(SnapshotStream { header: Some(header), receive, complete: false })
+        Ok(Box::new(SnapshotStream { header: Some(header), receive, complete: false, _room: room }))
     }
 }
 
@@ -52,6 +57,7 @@ struct SnapshotStream {
     receive: mpsc::Receiver<SnapshotChunk>,
     /// Whether the last chunk, which has the checksum, has been sent.
     complete: bool,
+    _room: Reservation,
 }
 
 impl FrameStream for SnapshotStream {

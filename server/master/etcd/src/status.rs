@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use api_memory::NoRoom;
 use raft_state::Refusal;
 use raft_state::store::{Interruption, ProposeError, ReadError, RefusalReason, Rejection};
 
@@ -56,6 +57,7 @@ known! {
     COMPACTED = OutOfRange, "etcdserver: mvcc: required revision has been compacted";
     FUTURE_REVISION = OutOfRange, "etcdserver: mvcc: required revision is a future revision";
     NO_SPACE = ResourceExhausted, "etcdserver: mvcc: database space exceeded";
+    TOO_MANY_REQUESTS = ResourceExhausted, "etcdserver: too many requests";
     CORRUPT = DataLoss, "etcdserver: corrupt cluster";
     LEASE_NOT_FOUND = NotFound, "etcdserver: requested lease not found";
     LEASE_EXISTS = FailedPrecondition, "etcdserver: lease already exists";
@@ -123,6 +125,15 @@ impl Status {
 
 /// etcd returns the same errors for a write that was not applied and for one with an unknown outcome, and its clients retry
 /// neither: they retry a write only when there was no connection.
+impl From<NoRoom> for Status {
+    fn from(refusal: NoRoom) -> Self {
+        match refusal {
+            NoRoom::Busy => Self::TOO_MANY_REQUESTS,
+            NoRoom::TooLarge => Self::new(Code::ResourceExhausted, format!("etcdserver: {refusal}")),
+        }
+    }
+}
+
 impl From<panic_boundary::Panic> for Status {
     fn from(panic: panic_boundary::Panic) -> Self {
         Self::new(Code::Internal, format!("etcdserver: {panic}"))

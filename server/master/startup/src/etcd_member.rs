@@ -14,8 +14,8 @@ use server_etcd::metrics::MetricsPage;
 use server_etcd::{Code, EtcdApi, LocalMember, Membership, Settings, Status, VoterHealth};
 use tokio::sync::watch;
 use trireme_etcd_port::{Audience, EtcdPort};
+use trireme_operations::monitoring::MemoryPools;
 pub use trireme_operations::monitoring::memory_limit_bytes;
-use trireme_operations::monitoring::report_memory_limit;
 use trireme_process::{shutdown, systemd, units};
 
 pub use crate::args::budget_bytes;
@@ -32,9 +32,9 @@ const FIRST_QUORUM_WAIT: Duration = Duration::from_secs(60);
 pub type MetricsWriter = Box<dyn Fn(&mut MetricsPage) + Send + Sync>;
 
 /// The API of a master. Beside Kubernetes' API the objects of that API are for reading only.
-pub(crate) fn api(node: &Arc<Node>, registry_is_free: bool) -> Arc<EtcdApi> {
+pub(crate) fn api(memory: MemoryPools, registry_is_free: bool) -> Arc<EtcdApi> {
     let read_only = (!registry_is_free).then(|| Bytes::from_static(b"/registry/"));
-    EtcdMember { node: node.clone(), more_metrics: None }.into_api(read_only, Settings::default())
+    EtcdMember { node: memory.node.clone(), memory, more_metrics: None }.into_api(read_only, Settings::default())
 }
 
 /// Refuses to start an empty store in a directory that has the data of etcd or of `trireme etcd`.
@@ -57,9 +57,11 @@ pub fn serve(
     mut stop: watch::Receiver<bool>,
 ) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
-        let api = EtcdMember { node: node.clone(), more_metrics: Some(more_metrics) }.into_api(None, settings);
+        let memory = MemoryPools { node: node.clone(), requests: Arc::default(), api: None };
+        let api = EtcdMember { node: node.clone(), memory: memory.clone(), more_metrics: Some(more_metrics) }
+            .into_api(None, settings);
         let mut tasks = Tasks::default();
-        tasks.spawn_background(report_memory_limit(node.metrics().clone()));
+        tasks.spawn_background(memory.guard());
         tasks.spawn_background(readiness::notify_systemd(node.clone(), None));
         for port in ports {
             tasks.spawn_server(|stop| serve_once_ready(port, api.clone(), node.status(), stop));
@@ -103,6 +105,7 @@ async fn serve_once_ready(
 /// The member behind the port.
 struct EtcdMember {
     node: Arc<Node>,
+    memory: MemoryPools,
     more_metrics: Option<MetricsWriter>,
 }
 
@@ -110,7 +113,8 @@ impl EtcdMember {
     fn into_api(self, read_only: Option<Bytes>, settings: Settings) -> Arc<EtcdApi> {
         let store = self.node.clone();
         let cluster_id = store.cluster_id().to_owned();
-        EtcdApi::new(server_etcd::Options { store, member: Arc::new(self), cluster_id, read_only, settings })
+        let memory = self.memory.requests.clone();
+        EtcdApi::new(server_etcd::Options { store, member: Arc::new(self), cluster_id, read_only, settings, memory })
     }
 }
 
@@ -143,6 +147,12 @@ impl LocalMember for EtcdMember {
         let pages = std::fs::read_to_string("/proc/self/statm").ok();
         let resident = pages.and_then(|text| text.split(' ').nth(1)?.parse::<u64>().ok());
         page.gauge("process_resident_memory_bytes", "Bytes of memory.", resident.unwrap_or(0) * units::page_bytes());
+        page.family(MemoryPools::METRIC, "gauge", MemoryPools::HELP);
+        for pool in self.memory.usage() {
+            for (quantity, bytes) in [("used", pool.used_bytes), ("capacity", pool.capacity_bytes)] {
+                page.sample(&format!(r#"pool="{}",quantity="{quantity}""#, pool.name), bytes);
+            }
+        }
         if let Some(write) = &self.more_metrics {
             write(page);
         }

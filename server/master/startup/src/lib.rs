@@ -46,7 +46,7 @@ use trireme_https::catch_up::CatchUpGate;
 use trireme_https::client_authentication::{ApiTls, ClientAuthorities, ServerTls};
 use trireme_https::{https_server, middleware};
 use trireme_join::check_members;
-use trireme_operations::monitoring::{MasterStatus, lineage, report_memory_limit};
+use trireme_operations::monitoring::{MasterStatus, lineage};
 use trireme_outbound::NetworkDialer;
 use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::{CredentialFiles, MasterCredentials};
@@ -375,7 +375,7 @@ fn serve(
         let kubernetes = api.manager.as_ref().map(|manager| manager.api.clone());
         tokio::spawn(readiness::notify_systemd(node.clone(), kubernetes.clone()));
         let mut tasks = Tasks::default();
-        tasks.spawn_background(report_memory_limit(node.metrics().clone()));
+        tasks.spawn_background(api.memory.clone().guard());
         tasks.spawn_background(lineage::search(api.status));
         if let Some(list) = member_list {
             tasks.spawn_background(list.keep(node.clone()));
@@ -400,7 +400,7 @@ fn serve(
         }
         tasks.spawn_server(|stop| https_server::serve(api_listener, tls, revocations, gate, routes, stop));
         if let Some(port) = etcd {
-            let etcd_api = etcd_member::api(&node, mode == Mode::StoreOnly);
+            let etcd_api = etcd_member::api(api.memory, mode == Mode::StoreOnly);
             tasks.spawn_server(|stop| port.serve(etcd_api, node.revocations().clone(), tracing, stop));
         }
         if let Some(monitor) = api.node_monitor {

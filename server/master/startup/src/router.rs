@@ -73,6 +73,7 @@ pub(super) struct Parts<'a> {
 pub(super) struct ApiPort {
     pub(super) router: Router,
     pub(super) status: Arc<MasterStatus>,
+    pub(super) memory: monitoring::MemoryPools,
     pub(super) dialer: NetworkDialer,
     pub(super) backup_source: BackupSource,
     pub(super) backup_status: Arc<BackupStatus>,
@@ -117,11 +118,13 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let (backup_status, backup_source) = (Arc::<BackupStatus>::default(), source.clone());
     let ca_pem = credentials.ca_pem.clone();
     let for_joiners = trireme_grpc::JoinCredentials { ca: ca.clone(), keyring: keyring.clone() };
+    let requests = Arc::<api_memory::Pool>::default();
     let grpc = trireme_grpc::router(&trireme_grpc::Options {
         node: node.clone(),
         registry_is_free: mode == Mode::StoreOnly,
         source,
         credentials: Arc::new(for_joiners),
+        memory: requests.clone(),
     })?;
     let (tunnels, opened_tunnels) = AgentTunnels::new(store.status());
     let front_proxy_ca = inherited.front_proxy_ca.as_ref();
@@ -167,6 +170,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
                     awaits_default_account: controllers.includes(selection::SERVICE_ACCOUNTS),
                     writes_policy_status: controllers.includes(selection::POLICY_STATUS),
                     applies_need_declared_fields,
+                    memory: requests.clone(),
                     ..config
                 },
             ))
@@ -174,7 +178,9 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         Mode::StoreOnly => None,
     };
     let metrics = Arc::<server_manager::Metrics>::default();
+    let memory = monitoring::MemoryPools { node: node.clone(), requests, api: api.clone() };
     let status = MasterStatus::new(monitoring::StatusParts {
+        memory: memory.clone(),
         node: node.clone(),
         requests: api.as_ref().map(|api| api.metrics().clone()).unwrap_or_default(),
         manager: Box::new(LocalManager(metrics.clone())),
@@ -188,7 +194,16 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let router = monitoring::router(status.clone()).merge(master_discovery::router(store.clone())).merge(grpc);
     let Some(api) = api else {
         let router = middleware::impersonate(router).merge(monitoring::health_router(store));
-        return Ok(ApiPort { router, status, dialer, backup_source, backup_status, node_monitor: None, manager: None });
+        return Ok(ApiPort {
+            router,
+            status,
+            memory,
+            dialer,
+            backup_source,
+            backup_status,
+            node_monitor: None,
+            manager: None,
+        });
     };
     let router = router.merge(reencryption::router(store.clone(), backup_source.keyring.clone(), api.clone()));
     let router = middleware::authenticate(router.merge(trireme_ui::router()), api.clone());
@@ -210,5 +225,5 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let (runtime, boot_id) = (Arc::new(TokioRuntime { ca, timers }), node.boot_id());
     let manager =
         Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, controllers, nodes, scheduler, metrics });
-    Ok(ApiPort { router, status, dialer, backup_source, backup_status, node_monitor, manager })
+    Ok(ApiPort { router, status, memory, dialer, backup_source, backup_status, node_monitor, manager })
 }

@@ -65,6 +65,7 @@ fn call(path: &str, timeout: &str, body: &[u8], piece_bytes: usize) -> Option<(S
     runtime::run(async {
         let (store, member) = (Solo::new(), Arc::new(Member));
         let api = EtcdApi::new(Options {
+            memory: Arc::default(),
             store,
             member,
             cluster_id: String::new(),

@@ -62,7 +62,7 @@ async fn a_failed_login_to_grpc_is_recorded() {
     let server = server(|access| access.audit = Some(audit)).await;
     let call = http::Request::post("/trireme.v1.Objects/Get").header("authorization", "Bearer wrong");
     let deadline = Instant::now() + Duration::from_secs(60);
-    server.api.read_authenticated(call.body("".into()).unwrap(), 0, deadline).await.unwrap_err();
+    server.api.read_authenticated(call.body("".into()).unwrap(), 0, deadline).await.err().unwrap();
 
     let [event] = events.0.lock().clone().try_into().unwrap();
     assert_eq!(event["requestURI"], "/trireme.v1.Objects/Get");

@@ -68,13 +68,13 @@ impl EtcdApi {
                     self.access(&caller, &self.latest(false, deadline).await?).map(|_| self.settings.message_max())?
                 }
             };
-            let message = grpc::unary(body, bytes_max).await?;
+            let (message, _room) = grpc::unary(body, bytes_max, &self.account).await?;
             let state = self.latest(is_stale(path, &message), deadline).await?;
             permit(path, &RawMessage(message.clone()), || self.access(&caller, &state), &state)?;
-            Ok(message)
+            Ok(grpc::frame(&message))
         };
         match checked.await {
-            Ok(message) => self.clone().dispatch(parts, Full::new(grpc::frame(&message))).await,
+            Ok(framed) => self.clone().dispatch(parts, Full::new(framed)).await,
             Err(status) => grpc::status_response(&status),
         }
     }

@@ -47,7 +47,8 @@ impl EtcdApi {
     }
 
     pub(crate) async fn leader(&self, request: election::LeaderRequest) -> Result<election::LeaderResponse, Status> {
-        let found = self.range(first_of(&prefix(&request.name)), deadline(None)).await?;
+        let found =
+            self.range(first_of(&prefix(&request.name)), deadline(None)).await?.decode::<pb::RangeResponse>()?;
         let kv = found.kvs.into_iter().next().ok_or(Status::NO_ELECTED_LEADER)?;
         Ok(election::LeaderResponse { header: found.header, kv: Some(kv) })
     }
@@ -64,7 +65,7 @@ impl EtcdApi {
             success: vec![op(Request::RequestPut(put))],
             failure: Vec::new(),
         };
-        let response = self.txn(request, deadline(None)).await?;
+        let response = self.txn(request, deadline(None)).await?.decode::<pb::TxnResponse>()?;
         if response.succeeded { Ok(response.header) } else { Err(Status::NOT_ELECTED) }
     }
 }

@@ -27,6 +27,8 @@ impl EtcdApi {
 
     pub(crate) async fn unlock(&self, request: v3lockpb::UnlockRequest) -> Result<v3lockpb::UnlockResponse, Status> {
         let delete = pb::DeleteRangeRequest { key: request.key, ..Default::default() };
-        Ok(v3lockpb::UnlockResponse { header: self.delete_range(delete, deadline(None)).await?.header })
+        Ok(v3lockpb::UnlockResponse {
+            header: self.delete_range(delete, deadline(None)).await?.decode::<pb::DeleteRangeResponse>()?.header,
+        })
     }
 }

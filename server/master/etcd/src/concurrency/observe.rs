@@ -54,7 +54,7 @@ impl Observer {
 
     /// Reads the leader, or waits for a candidate when there is none.
     async fn find_leader(&mut self) -> Result<(), Status> {
-        let found = self.api.range(first_of(&self.prefix), deadline(None)).await?;
+        let found = self.api.range(first_of(&self.prefix), deadline(None)).await?.decode::<pb::RangeResponse>()?;
         let revision = found.header.map_or(0, |header| header.revision);
         let Some(kv) = found.kvs.into_iter().next() else {
             let pb::RangeRequest { key, range_end, .. } = keys_with_prefix(&self.prefix);

@@ -95,7 +95,7 @@ impl EtcdApi {
             success: vec![op(Request::RequestPut(put))],
             failure: vec![op(Request::RequestRange(get))],
         };
-        let response = self.txn(request, deadline(None)).await?;
+        let response = self.txn(request, deadline(None)).await?.decode::<pb::TxnResponse>()?;
         let before = response.responses.into_iter().next().and_then(first_key);
         let revision = response.header.map_or(0, |header| header.revision);
         let create_revision = before.as_ref().map_or(revision, |kv| kv.create_revision);
@@ -141,7 +141,10 @@ impl EtcdApi {
             let before = pb::RangeRequest { serializable, ..before.clone() };
             // One transaction reads both: the first key of a state holds the lock in that state.
             let success = [own, before].map(|request| op(Request::RequestRange(request))).into();
-            let found = self.txn(pb::TxnRequest { success, ..Default::default() }, deadline(None)).await?;
+            let found = self
+                .txn(pb::TxnRequest { success, ..Default::default() }, deadline(None))
+                .await?
+                .decode::<pb::TxnResponse>()?;
             let revision = found.header.map_or(0, |header| header.revision);
             let mut firsts = found.responses.into_iter().map(first_key);
             let own = firsts.next().flatten();
@@ -195,7 +198,7 @@ impl EtcdApi {
             success: vec![op(Request::RequestDeleteRange(delete))],
             failure: Vec::new(),
         };
-        Ok(self.txn(request, deadline(None)).await?.header)
+        Ok(self.txn(request, deadline(None)).await?.decode::<pb::TxnResponse>()?.header)
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
+use api_memory::{Account, NoRoom, Stage};
+use bytes::{Bytes, BytesMut};
 use futures::future::poll_fn;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, StatusCode};
@@ -16,6 +17,8 @@ use crate::grpc::{self, Body, FrameStream, ResponseContent};
 use crate::status::{Code, Status};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
+/// A message, its decoded form and its JSON take about this many times its length.
+const TRANSLATION_FACTOR: usize = 4;
 
 /// Translates a response. An error in the request's JSON takes precedence over the status of the call, which only follows
 /// from it.
@@ -24,25 +27,43 @@ pub(super) async fn into_json(
     route: &'static Route,
     request_error: RequestError,
     permit: OwnedSemaphorePermit,
+    account: &Account,
 ) -> Response<Body> {
+    let message_bytes_max = account.request_bytes_max() / TRANSLATION_FACTOR;
     let source = match grpc::into_content(response) {
         ResponseContent::Failed(status) => return error_response(request_error.get().unwrap_or(&status)),
-        ResponseContent::Message(message) => {
-            let mut text = Vec::new();
-            return match json::encode(message, &route.output, &mut text) {
-                Ok(()) => respond(StatusCode::OK, Body::plain(text)),
-                Err(status) => error_response(&status),
-            };
+        ResponseContent::Message(message) => return translate(message, route),
+        ResponseContent::LongMessage(framed) if framed.len() > message_bytes_max => {
+            return error_response(&NoRoom::TooLarge.into());
+        }
+        ResponseContent::LongMessage(framed) => {
+            let _work = account.wait_for(Stage::Work, framed.len() * TRANSLATION_FACTOR).await;
+            return translate(framed.into_bytes().slice(grpc::PREFIX_LEN..), route);
         }
         ResponseContent::Stream(source) => source,
     };
-    let mut lines =
-        JsonLines { source, frames: Bytes::new(), route, request_error, has_failed: false, _permit: permit };
+    let mut lines = JsonLines {
+        source,
+        frames: Bytes::new(),
+        message_bytes_max,
+        route,
+        request_error,
+        has_failed: false,
+        _permit: permit,
+    };
     // The HTTP status depends on the first message: a stream that starts with an error fails as a whole.
     match poll_fn(|cx| lines.poll_line(cx)).await {
         Some(Ok(first)) => respond(StatusCode::OK, Body::lines(Box::new(StartedStream { first: Some(first), lines }))),
         Some(Err(status)) => respond(http_status(status.code), Body::plain(error_line(&status))),
         None => respond(StatusCode::OK, Body::plain(Vec::new())),
+    }
+}
+
+fn translate(message: Bytes, route: &Route) -> Response<Body> {
+    let mut text = Vec::new();
+    match json::encode(message, &route.output, &mut text) {
+        Ok(()) => respond(StatusCode::OK, Body::plain(text)),
+        Err(status) => error_response(&status),
     }
 }
 
@@ -84,6 +105,7 @@ fn http_status(code: Code) -> StatusCode {
 struct JsonLines {
     /// Messages that are not translated yet.
     frames: Bytes,
+    message_bytes_max: usize,
     source: Box<dyn FrameStream>,
     route: &'static Route,
     request_error: RequestError,
@@ -103,7 +125,13 @@ impl JsonLines {
             }
             match ready!(self.source.poll_next(cx)) {
                 None => return Poll::Ready(None),
-                Some(Ok(frames)) => self.frames = frames,
+                Some(Ok(frames)) if self.frames.is_empty() => self.frames = frames,
+                Some(Ok(_)) if self.frames.len() > self.message_bytes_max => break Err(NoRoom::TooLarge.into()),
+                Some(Ok(more)) => {
+                    let mut joined = BytesMut::from(std::mem::take(&mut self.frames));
+                    joined.extend_from_slice(&more);
+                    self.frames = joined.freeze();
+                }
                 Some(Err(status)) => break Err(self.request_error.get().cloned().unwrap_or(status)),
             }
         };

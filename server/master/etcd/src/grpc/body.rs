@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use api_memory::{Account, Connection, Delivery, NoRoom, Stage, UNCOUNTED_BYTES_MAX};
 use bytes::{Buf, Bytes, BytesMut};
 use http::header::{CONTENT_TYPE, HeaderName};
 use http::{HeaderMap, HeaderValue, Response};
@@ -11,6 +12,7 @@ use http_body::{Frame, SizeHint};
 use prost::Message;
 
 use super::frame;
+use super::lazy_message::LazyMessage;
 use crate::status::{Code, Status};
 
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
@@ -19,7 +21,7 @@ const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 
 /// The messages of a streamed response, in frames.
 pub(crate) trait FrameStream: Send {
-    /// The next complete frames; `None` when the stream ends with success.
+    /// The next frames; `None` when the stream ends with success. Only a message of several MiB comes in parts.
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>>;
 }
 
@@ -35,6 +37,10 @@ enum BodyContent {
     Plain(Bytes),
     /// One message, then success.
     Message(Bytes),
+    /// The same for a long message.
+    LongMessage(Box<LazyMessage>),
+    /// A body that is counted in the pool of request memory.
+    Paced(Box<Delivery<Body>>),
     /// Only the trailers remain.
     Trailers(HeaderMap),
     Stream(Box<dyn FrameStream>),
@@ -47,6 +53,8 @@ pub(crate) enum ResponseContent {
     Failed(Status),
     /// One message, without its frame.
     Message(Bytes),
+    /// One message, with its frame.
+    LongMessage(Box<LazyMessage>),
     Stream(Box<dyn FrameStream>),
 }
 
@@ -58,6 +66,7 @@ pub(crate) fn into_content(mut response: Response<Body>) -> ResponseContent {
             framed.advance(frame::PREFIX_LEN);
             ResponseContent::Message(framed)
         }
+        (BodyContent::LongMessage(message), _) => ResponseContent::LongMessage(message),
         (BodyContent::Stream(source), _) => ResponseContent::Stream(source),
         (_, Some(status)) => ResponseContent::Failed(status),
         _ => ResponseContent::Failed(Status::new(Code::Internal, "etcdserver: a response without content")),
@@ -65,6 +74,27 @@ pub(crate) fn into_content(mut response: Response<Body>) -> ResponseContent {
 }
 
 impl Body {
+    /// Makes the body wait for room before each chunk, unless it is short.
+    pub(crate) fn paced(self, account: &Account) -> Self {
+        let made_bytes = match &self.0 {
+            BodyContent::Plain(bytes) | BodyContent::Message(bytes) if bytes.len() > UNCOUNTED_BYTES_MAX => bytes.len(),
+            BodyContent::LongMessage(_) | BodyContent::Stream(_) | BodyContent::Lines(_) => 0,
+            _ => return self,
+        };
+        let mut work = account.empty(Stage::Work);
+        work.resize(made_bytes);
+        let is_lines = matches!(self.0, BodyContent::Lines(_));
+        let delivery = Delivery::paced(self, work);
+        Self(BodyContent::Paced(Box::new(if is_lines { delivery.unsplit() } else { delivery })))
+    }
+
+    /// Names the connection to close if the client stalls.
+    pub fn set_connection(&mut self, connection: &Connection) {
+        if let BodyContent::Paced(delivery) = &mut self.0 {
+            delivery.set_connection(connection);
+        }
+    }
+
     /// The messages, if this is a stream. They are taken out of it.
     pub(crate) fn take_stream(&mut self) -> Option<Box<dyn FrameStream>> {
         match std::mem::replace(&mut self.0, BodyContent::Done) {
@@ -96,6 +126,15 @@ impl http_body::Body for Body {
             BodyContent::Done => return Poll::Ready(None),
             BodyContent::Plain(bytes) => (Frame::data(bytes), BodyContent::Done),
             BodyContent::Message(bytes) => (Frame::data(bytes), BodyContent::Trailers(success())),
+            BodyContent::LongMessage(mut message) => match message.next_chunk() {
+                Some(chunk) => (Frame::data(chunk), BodyContent::LongMessage(message)),
+                None => (Frame::trailers(success()), BodyContent::Done),
+            },
+            BodyContent::Paced(mut delivery) => {
+                let next = Pin::new(&mut *delivery).poll_frame(cx);
+                self.0 = BodyContent::Paced(delivery);
+                return next;
+            }
             BodyContent::Trailers(trailers) => (Frame::trailers(trailers), BodyContent::Done),
             BodyContent::Stream(mut source) => match source.poll_next(cx) {
                 Poll::Pending => {
@@ -127,7 +166,10 @@ impl http_body::Body for Body {
         match &self.0 {
             BodyContent::Done | BodyContent::Trailers(_) => SizeHint::with_exact(0),
             BodyContent::Plain(bytes) => SizeHint::with_exact(bytes.len() as u64),
-            BodyContent::Message(_) | BodyContent::Stream(_) | BodyContent::Lines(_) => SizeHint::default(),
+            BodyContent::Paced(delivery) => delivery.size_hint(),
+            BodyContent::Message(_) | BodyContent::LongMessage(_) | BodyContent::Stream(_) | BodyContent::Lines(_) => {
+                SizeHint::default()
+            }
         }
     }
 }
@@ -177,6 +219,15 @@ pub(crate) fn unary_response(result: Result<impl Message, Status>) -> Response<B
             frame::append(&message, &mut bytes);
             respond(Body(BodyContent::Message(bytes.freeze())))
         }
+        Err(status) => status_response(&status),
+    }
+}
+
+/// The response of a unary call with keys and values.
+pub(crate) fn lazy_response(result: Result<LazyMessage, Status>) -> Response<Body> {
+    match result.and_then(|message| message.framed().ok_or_else(|| NoRoom::TooLarge.into())) {
+        Ok(framed) if framed.len() > UNCOUNTED_BYTES_MAX => respond(Body(BodyContent::LongMessage(Box::new(framed)))),
+        Ok(framed) => respond(Body(BodyContent::Message(framed.into_bytes()))),
         Err(status) => status_response(&status),
     }
 }

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use api_memory::{Account, Reservation, Stage};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::future::poll_fn;
 use http_body::Body;
@@ -16,22 +17,38 @@ use crate::status::{Code, Status};
 /// How long the message of a unary call may take to arrive: as long as a body on Kubernetes' API.
 const MESSAGE_TIME_LIMIT: Duration = Duration::from_secs(60);
 
-/// The encoded message of a unary call. It is not copied when it arrives in one piece.
-pub(crate) async fn unary<B>(body: B, bytes_max: usize) -> Result<Bytes, Status>
+/// A message up to this length is not reserved: it is no more than what its call takes anyway.
+const UNCOUNTED_BYTES_MAX: usize = 4 << 10;
+
+/// The encoded message of a unary call. It is not copied when it arrives in one piece. The reservation covers a long one.
+pub(crate) async fn unary<B>(
+    body: B,
+    bytes_max: usize,
+    account: &Account,
+) -> Result<(Bytes, Option<Reservation>), Status>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: fmt::Display,
 {
     let mut requests = Requests::new(body, bytes_max);
+    let mut room = None;
+    let mut poll = |cx: &mut Context<'_>| {
+        let next = requests.poll_bytes(cx);
+        let length = if let Poll::Ready(Some(Ok(message))) = &next { message.len() } else { requests.buffer.len() };
+        if length > UNCOUNTED_BYTES_MAX {
+            room.get_or_insert_with(|| account.empty(Stage::Body)).try_grow_to(length)?;
+        }
+        next
+    };
     // The timer is made only for a message that is not there yet, which few are.
-    let message = match poll_fn(|cx| Poll::Ready(requests.poll_bytes(cx))).await {
+    let message = match poll_fn(|cx| Poll::Ready(poll(cx))).await {
         Poll::Ready(message) => message,
-        Poll::Pending => Box::pin(tokio::time::timeout(MESSAGE_TIME_LIMIT, poll_fn(|cx| requests.poll_bytes(cx))))
-            .await
-            .map_err(|_| Status::TIMEOUT)?,
+        Poll::Pending => {
+            Box::pin(tokio::time::timeout(MESSAGE_TIME_LIMIT, poll_fn(poll))).await.map_err(|_| Status::TIMEOUT)?
+        }
     };
     match message {
-        Some(message) => message,
+        Some(message) => Ok((message?, room)),
         None => Err(Status::new(Code::Internal, "grpc: the request holds no message")),
     }
 }

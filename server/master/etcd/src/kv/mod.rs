@@ -7,15 +7,17 @@ pub(crate) mod requests;
 mod responses;
 mod validation;
 
+use std::sync::Arc;
 use std::time::Instant;
 
+use api_memory::{Reservation, Stage};
 use api_proto::etcd::etcdserverpb as pb;
 use prost::Message;
 use raft_state::txn::{Op, OpResponse, OpResponses, Txn, TxnResult};
-use raft_state::{Command, Outcome, Revision};
+use raft_state::{Command, Entry, Outcome, Revision};
 
 use crate::EtcdApi;
-use crate::messages::{key_value, signed};
+use crate::grpc::LazyMessage;
 use crate::status::{Code, Status};
 
 /// The result of a transaction.
@@ -23,10 +25,12 @@ struct AppliedTxn {
     /// The revision after it.
     revision: Revision,
     result: TxnResult,
+    /// Covers the result.
+    room: Option<Reservation>,
 }
 
 impl EtcdApi {
-    pub(crate) async fn put(&self, request: pb::PutRequest, deadline: Instant) -> Result<pb::PutResponse, Status> {
+    pub(crate) async fn put(&self, request: pb::PutRequest, deadline: Instant) -> Result<LazyMessage, Status> {
         validation::put(&request)?;
         check_size(&request, self.settings.request_bytes_max)?;
         let put = requests::put(request);
@@ -36,14 +40,16 @@ impl EtcdApi {
             Some(OpResponse::Put(previous)) => previous,
             _ => None,
         };
-        Ok(pb::PutResponse { header: Some(self.header(applied.revision)), prev_kv: previous.as_ref().map(key_value) })
+        let mut response = responses::put(previous, self.header(applied.revision));
+        response.room.extend(applied.room);
+        Ok(response)
     }
 
     pub(crate) async fn delete_range(
         &self,
         request: pb::DeleteRangeRequest,
         deadline: Instant,
-    ) -> Result<pb::DeleteRangeResponse, Status> {
+    ) -> Result<LazyMessage, Status> {
         validation::delete(&request)?;
         let delete = requests::delete(request);
         self.check_writable(|range| range.overlaps(&delete.keys))?;
@@ -52,27 +58,33 @@ impl EtcdApi {
             Some(OpResponse::Delete(deleted, previous)) => (deleted, previous),
             _ => (0, Vec::new()),
         };
-        Ok(pb::DeleteRangeResponse {
-            header: Some(self.header(applied.revision)),
-            deleted: signed(deleted),
-            prev_kvs: previous.iter().map(key_value).collect(),
-        })
+        let mut response = responses::delete(deleted, previous, self.header(applied.revision));
+        response.room.extend(applied.room);
+        Ok(response)
     }
 
-    pub(crate) async fn txn(&self, request: pb::TxnRequest, deadline: Instant) -> Result<pb::TxnResponse, Status> {
+    pub(crate) async fn txn(&self, request: pb::TxnRequest, deadline: Instant) -> Result<LazyMessage, Status> {
         validation::txn(&request, self.settings.txn_ops_max)?;
         check_size(&request, self.settings.request_bytes_max)?;
         let txn = requests::txn(&request, &|| self.store.snapshot().compacted() > 0)?;
         if txn.is_read_only() {
             let newest = read_only_txn::max_revision(&txn);
             let snapshot = self.latest_for(newest, validation::is_serializable(&request), deadline).await?;
-            let applied =
-                AppliedTxn { revision: snapshot.revision(), result: read_only_txn::evaluate(&txn, &snapshot)? };
+            let mut room = self.account.empty(Stage::Selection);
+            let evaluate = || {
+                let result = read_only_txn::evaluate(&txn, &snapshot, &mut self.account.request_bytes_max());
+                let bytes = result.as_ref().map_or(0, |result| self.kept_bytes(&result.responses));
+                (result, bytes)
+            };
+            let result = Box::pin(room.add_made(deadline, evaluate)).await??;
+            let applied = AppliedTxn { revision: snapshot.revision(), result, room: Some(room) };
             return self.txn_response(&request, applied, deadline).await;
         }
         self.check_writable(|range| txn.writes_to(range))?;
         let applied = self.apply(txn, deadline).await?;
-        self.txn_response(&request, applied, deadline).await
+        // Clients take "too many requests" to mean that nothing was written.
+        let response = self.txn_response(&request, applied, deadline).await;
+        response.map_err(|status| if status.code == Code::ResourceExhausted { Status::TIMEOUT } else { status })
     }
 
     pub(crate) async fn compact(
@@ -88,13 +100,31 @@ impl EtcdApi {
         Ok(pb::CompactionResponse { header: Some(self.current_header()) })
     }
 
+    /// What results keep in memory: pointers to live entries, and whole superseded ones.
+    fn kept_bytes(&self, responses: &[OpResponse]) -> usize {
+        let whole = |entries: &[Arc<Entry>]| entries.iter().map(|entry| entry.value_len()).sum();
+        let bytes = responses.iter().map(|response| match response {
+            OpResponse::Range(found) => self.account.selection_bytes(&found.entries),
+            OpResponse::Put(previous) => whole(previous.as_slice()),
+            OpResponse::Delete(_, previous) => whole(previous),
+            OpResponse::Txn(within) => self.kept_bytes(&within.responses),
+            OpResponse::PastRange(_) => 0,
+        });
+        bytes.sum()
+    }
+
     /// Commits a transaction through the log.
     async fn apply(&self, txn: Txn, deadline: Instant) -> Result<AppliedTxn, Status> {
         self.check_alarms(has_put(&txn), deadline).await?;
         match self.propose(Command::EtcdTxn(txn), deadline).await? {
             Outcome::Txn { revision, succeeded, responses: OpResponses(Some(responses)) } => {
-                let responses = std::sync::Arc::try_unwrap(responses).unwrap_or_else(|shared| (*shared).clone());
-                Ok(AppliedTxn { revision, result: TxnResult { succeeded, responses } })
+                let responses = Arc::try_unwrap(responses).unwrap_or_else(|shared| (*shared).clone());
+                let mut room = None;
+                let bytes = self.kept_bytes(&responses);
+                if bytes > api_memory::UNCOUNTED_BYTES_MAX {
+                    room.insert(self.account.empty(Stage::Selection)).resize(bytes);
+                }
+                Ok(AppliedTxn { revision, result: TxnResult { succeeded, responses }, room })
             }
             // It was applied while this member installed a Raft snapshot: its results are not known here.
             Outcome::Txn { .. } => Err(Status::TIMEOUT),

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use api_memory::{PastError, Reservation, Stage};
 use api_proto::etcd::etcdserverpb as pb;
 use raft_state::store::{PastRead, PastState, ReadError};
 use raft_state::txn::{Bounds, RangeRead, RangeResult, Sort};
@@ -9,23 +10,25 @@ use raft_state::{Revision, Snapshot};
 
 use super::{requests, responses, validation};
 use crate::EtcdApi;
+use crate::grpc::LazyMessage;
 use crate::status::Status;
 
 /// How long a serializable read waits for a revision that this member has not applied: some heartbeats.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl EtcdApi {
-    pub(crate) async fn range(
-        &self,
-        request: pb::RangeRequest,
-        deadline: Instant,
-    ) -> Result<pb::RangeResponse, Status> {
+    pub(crate) async fn range(&self, request: pb::RangeRequest, deadline: Instant) -> Result<LazyMessage, Status> {
         validation::range(&request)?;
         let read = requests::range(&request);
         let latest = self.latest_for(read.revision, request.serializable, deadline).await?;
         let current = latest.revision();
-        let found = self.read_range(&read, &latest, deadline).await?;
-        Ok(responses::range(found, &request, self.header(current)))
+        if read.keys.is_single() && read.revision.is_none() {
+            return Ok(responses::range(read.read(&latest), &request, self.header(current)));
+        }
+        let (found, room) = Box::pin(self.read_range(&read, &latest, deadline)).await?;
+        let mut response = responses::range(found, &request, self.header(current));
+        response.room.push(room);
+        Ok(response)
     }
 
     /// The latest state, for a read at a revision. A serializable read may have a revision from another member that this one
@@ -51,8 +54,8 @@ impl EtcdApi {
         read: &RangeRead,
         latest: &Snapshot,
         deadline: Instant,
-    ) -> Result<RangeResult, Status> {
-        let Some(revision) = read.revision else { return Ok(read.read(latest)) };
+    ) -> Result<(RangeResult, Reservation), Status> {
+        let revision = read.revision.unwrap_or(latest.revision());
         let mut past = PastRead::of(read.keys.clone(), revision);
         if read.count_only {
             past.limit = 0;
@@ -60,9 +63,14 @@ impl EtcdApi {
             // One more key tells whether there are more.
             past.limit = usize::try_from(read.limit).unwrap_or(usize::MAX).saturating_add(1);
         }
-        let state = self.state_at(latest, past, deadline).await?;
-        let found = read.read(&state.snapshot);
-        Ok(RangeResult { count: state.count.map_or(found.count, |count| count as u64), ..found })
+        let (state, mut room) = self.state_at(latest, past, deadline).await?;
+        let find = || {
+            let found = read.read(&state.snapshot);
+            let bytes = self.account.selection_bytes(&found.entries);
+            (found, bytes)
+        };
+        let found = room.add_made(deadline, find).await?;
+        Ok((RangeResult { count: state.count.map_or(found.count, |count| count as u64), ..found }, room))
     }
 
     /// A part of the state at a revision.
@@ -74,7 +82,7 @@ impl EtcdApi {
         latest: &Snapshot,
         read: PastRead,
         deadline: Instant,
-    ) -> Result<PastState, Status> {
+    ) -> Result<(PastState, Reservation), Status> {
         let revision = read.revision;
         if revision > latest.revision() {
             return Err(Status::FUTURE_REVISION);
@@ -83,13 +91,14 @@ impl EtcdApi {
             return Err(Status::COMPACTED);
         }
         if revision == latest.revision() {
-            return Ok(PastState { snapshot: latest.clone(), count: None });
+            return Ok((PastState::whole(latest.clone()), self.account.empty(Stage::Selection)));
         }
-        match self.store.read_past(read, deadline).await {
+        match self.account.read_past(&*self.store, read, deadline).await {
             Ok(state) => Ok(state),
             // It was compacted meanwhile.
-            Err(ReadError::Compacted { .. }) => Err(Status::COMPACTED),
-            Err(error) => Err(error.into()),
+            Err(PastError::Read(ReadError::Compacted { .. })) => Err(Status::COMPACTED),
+            Err(PastError::Read(error)) => Err(error.into()),
+            Err(PastError::NoRoom(refusal)) => Err(refusal.into()),
         }
     }
 }

@@ -4,19 +4,22 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Instant;
 
+use api_memory::Reservation;
 use api_proto::etcd::etcdserverpb as pb;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use pb::range_request::{SortOrder, SortTarget};
 use raft_state::Entry;
 
 use super::{requests, responses, validation};
 use crate::EtcdApi;
-use crate::grpc::{self, FrameStream};
-use crate::messages::signed;
+use crate::grpc::{self, FrameStream, LazyMessage};
+use crate::messages::{KeyValueForm, WireKeyValue, signed};
 use crate::status::Status;
 
 /// The approximate size of a message: large enough that its overhead does not matter.
 const MESSAGE_BYTES: usize = 256 << 10;
+/// The field number of `range_response` in `RangeStreamResponse`.
+const RANGE_RESPONSE: u32 = 1;
 
 impl EtcdApi {
     pub(crate) async fn range_stream(
@@ -35,7 +38,7 @@ impl EtcdApi {
         }
         let latest = self.latest_for(read.revision, request.serializable, deadline).await?;
         let header = self.header(latest.revision());
-        let found = self.read_range(&read, &latest, deadline).await?;
+        let (found, room) = self.read_range(&read, &latest, deadline).await?;
         Ok(Box::new(RangeFrameStream {
             entries: found.entries.into_iter(),
             last: Some(pb::RangeResponse {
@@ -44,14 +47,16 @@ impl EtcdApi {
                 more: found.more,
                 count: signed(found.count),
             }),
-            request,
+            form: responses::form(&request),
+            _room: room,
         }))
     }
 }
 
 struct RangeFrameStream {
     entries: std::vec::IntoIter<Arc<Entry>>,
-    request: pb::RangeRequest,
+    form: KeyValueForm,
+    _room: Reservation,
     /// The header and count of the last message, until it is sent.
     last: Option<pb::RangeResponse>,
 }
@@ -64,17 +69,15 @@ impl FrameStream for RangeFrameStream {
         let mut kvs = Vec::new();
         let mut bytes = 0;
         for entry in self.entries.by_ref() {
-            let kv = responses::range_key_value(&self.request, &entry);
-            bytes += kv.key.len() + kv.value.len();
-            kvs.push(kv);
+            bytes += WireKeyValue::of(&entry, self.form).len();
+            kvs.push(entry);
             if bytes >= MESSAGE_BYTES {
                 break;
             }
         }
         let head = if self.entries.len() == 0 { self.last.take() } else { None };
-        let range_response = Some(pb::RangeResponse { kvs, ..head.unwrap_or_default() });
-        let mut out = BytesMut::new();
-        grpc::append(&pb::RangeStreamResponse { range_response }, &mut out);
-        Poll::Ready(Some(Ok(out.freeze())))
+        let range = LazyMessage::of(&head.unwrap_or_default()).with_entries(responses::RANGE_KVS, self.form, kvs);
+        let message = LazyMessage::default().with_message(RANGE_RESPONSE, range);
+        Poll::Ready(Some(Ok(grpc::frame(&message.into_bytes()))))
     }
 }

@@ -1,5 +1,6 @@
 //! Read-only transactions: they are evaluated on a snapshot, without a log entry.
 
+use api_memory::NoRoom;
 use raft_state::txn::{Op, OpResponse, RangeRead, Txn, TxnResult};
 use raft_state::{Revision, Snapshot};
 
@@ -8,13 +9,13 @@ use crate::status::Status;
 /// Evaluates a transaction, with the same result as applying it to this state.
 ///
 /// # Errors
-/// When it reads a compacted or a future revision.
-pub(super) fn evaluate(txn: &Txn, state: &Snapshot) -> Result<TxnResult, Status> {
+/// When it reads a compacted or a future revision, or the pointers of its ranges take more than `bytes_left`.
+pub(super) fn evaluate(txn: &Txn, state: &Snapshot, bytes_left: &mut usize) -> Result<TxnResult, Status> {
     let succeeded = txn.compares.iter().all(|compare| compare.holds(state));
     let ops = if succeeded { &txn.then } else { &txn.otherwise };
     let responses = ops.iter().map(|op| match op {
-        Op::Range(read) => range(read, state),
-        Op::Txn(within) => Ok(OpResponse::Txn(evaluate(within, state)?)),
+        Op::Range(read) => range(read, state, bytes_left),
+        Op::Txn(within) => Ok(OpResponse::Txn(evaluate(within, state, bytes_left)?)),
         Op::Put(_) | Op::Delete(_) => unreachable!("the transaction only reads"),
     });
     Ok(TxnResult { succeeded, responses: responses.collect::<Result<_, _>>()? })
@@ -31,11 +32,15 @@ pub(super) fn max_revision(txn: &Txn) -> Option<Revision> {
     named.max()
 }
 
-fn range(read: &RangeRead, state: &Snapshot) -> Result<OpResponse, Status> {
+fn range(read: &RangeRead, state: &Snapshot, bytes_left: &mut usize) -> Result<OpResponse, Status> {
     match read.revision {
         Some(revision) if revision > state.revision() => Err(Status::FUTURE_REVISION),
         Some(revision) if revision < state.compacted() => Err(Status::COMPACTED),
         Some(_) => Ok(OpResponse::PastRange(read.clone())),
-        None => Ok(OpResponse::Range(read.read(state))),
+        None => {
+            let found = read.read(state);
+            *bytes_left = bytes_left.checked_sub(size_of_val(&found.entries[..])).ok_or(NoRoom::TooLarge)?;
+            Ok(OpResponse::Range(found))
+        }
     }
 }

@@ -3,50 +3,59 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use api_proto::etcd::{etcdserverpb as pb, mvccpb};
-use bytes::Bytes;
+use api_proto::etcd::etcdserverpb as pb;
 use pb::range_request::SortTarget;
 use pb::request_op::Request;
-use pb::response_op::Response;
 use raft_state::txn::{OpResponse, RangeResult, TxnResult};
 use raft_state::{Entry, Revision};
 
 use super::{AppliedTxn, requests};
 use crate::EtcdApi;
-use crate::messages::{key_value, signed};
+use crate::grpc::LazyMessage;
+use crate::messages::{KeyValueForm, signed};
 use crate::status::{Code, Status};
 
-/// A version of a key as a range response contains it.
-pub(super) fn range_key_value(request: &pb::RangeRequest, entry: &Arc<Entry>) -> mvccpb::KeyValue {
-    let mut kv = key_value(entry);
-    if request.keys_only {
-        kv.value = Bytes::new();
-        // etcd reads these from its index, which has no leases, unless it must sort by value.
-        if request.sort_target() != SortTarget::Value {
-            kv.lease = 0;
-        }
+// Field numbers of etcd's `rpc.proto`.
+pub(super) const RANGE_KVS: u32 = 2;
+const PUT_PREV_KV: u32 = 2;
+const DELETE_PREV_KVS: u32 = 3;
+const TXN_RESPONSES: u32 = 3;
+const OP_RANGE: u32 = 1;
+const OP_PUT: u32 = 2;
+const OP_DELETE: u32 = 3;
+const OP_TXN: u32 = 4;
+
+/// What a range response contains of each key.
+pub(super) fn form(request: &pb::RangeRequest) -> KeyValueForm {
+    match (request.keys_only, request.sort_target()) {
+        (false, _) => KeyValueForm::Whole,
+        (true, SortTarget::Value) => KeyValueForm::WithoutValue,
+        // etcd reads these from its index, which has no leases.
+        (true, _) => KeyValueForm::WithoutValueAndLease,
     }
-    kv
+}
+
+pub(super) fn put(previous: Option<Arc<Entry>>, header: pb::ResponseHeader) -> LazyMessage {
+    let fields = pb::PutResponse { header: Some(header), prev_kv: None };
+    LazyMessage::of(&fields).with_entries(PUT_PREV_KV, KeyValueForm::Whole, Vec::from_iter(previous))
+}
+
+pub(super) fn delete(deleted: u64, previous: Vec<Arc<Entry>>, header: pb::ResponseHeader) -> LazyMessage {
+    let fields = pb::DeleteRangeResponse { header: Some(header), deleted: signed(deleted), prev_kvs: Vec::new() };
+    LazyMessage::of(&fields).with_entries(DELETE_PREV_KVS, KeyValueForm::Whole, previous)
 }
 
 /// The response of a range.
-pub(super) fn range(
-    mut found: RangeResult,
-    request: &pb::RangeRequest,
-    header: pb::ResponseHeader,
-) -> pb::RangeResponse {
+pub(super) fn range(mut found: RangeResult, request: &pb::RangeRequest, header: pb::ResponseHeader) -> LazyMessage {
     if let Some(sort) = requests::sort_after_limit(request) {
         let limit = usize::try_from(request.limit).unwrap_or(usize::MAX);
         sort.order(&mut found.entries);
         found.more = found.entries.len() > limit;
         found.entries.truncate(limit);
     }
-    pb::RangeResponse {
-        header: Some(header),
-        kvs: found.entries.iter().map(|entry| range_key_value(request, entry)).collect(),
-        more: found.more,
-        count: signed(found.count),
-    }
+    let fields =
+        pb::RangeResponse { header: Some(header), kvs: Vec::new(), more: found.more, count: signed(found.count) };
+    LazyMessage::of(&fields).with_entries(RANGE_KVS, form(request), found.entries)
 }
 
 impl EtcdApi {
@@ -56,12 +65,15 @@ impl EtcdApi {
         request: &pb::TxnRequest,
         mut applied: AppliedTxn,
         deadline: Instant,
-    ) -> Result<pb::TxnResponse, Status> {
+    ) -> Result<LazyMessage, Status> {
+        let mut rooms = Vec::from_iter(applied.room);
         let mut responses: Vec<_> = applied.result.responses.iter_mut().collect();
         while let Some(response) = responses.pop() {
             match response {
                 OpResponse::PastRange(read) => {
-                    *response = OpResponse::Range(self.read_range(read, &self.store.snapshot(), deadline).await?)
+                    let (found, room) = Box::pin(self.read_range(read, &self.store.snapshot(), deadline)).await?;
+                    *response = OpResponse::Range(found);
+                    rooms.push(room);
                 }
                 OpResponse::Txn(within) => responses.extend(&mut within.responses),
                 _ => {}
@@ -69,8 +81,9 @@ impl EtcdApi {
         }
         let before = applied.revision - u64::from(is_write(&applied.result));
         let mut builder = TxnResponseBuilder { before, has_written: false };
-        let response = builder.txn(request, applied.result)?;
-        Ok(pb::TxnResponse { header: Some(self.header(applied.revision)), ..response })
+        let mut response = builder.txn(request, applied.result, self.header(applied.revision))?;
+        response.room = rooms;
+        Ok(response)
     }
 }
 
@@ -92,40 +105,40 @@ struct TxnResponseBuilder {
 }
 
 impl TxnResponseBuilder {
-    fn txn(&mut self, request: &pb::TxnRequest, result: TxnResult) -> Result<pb::TxnResponse, Status> {
+    fn txn(
+        &mut self,
+        request: &pb::TxnRequest,
+        result: TxnResult,
+        header: pb::ResponseHeader,
+    ) -> Result<LazyMessage, Status> {
         let ops = if result.succeeded { &request.success } else { &request.failure };
-        let responses = ops.iter().zip(result.responses).map(|(op, result)| self.op(op, result));
-        Ok(pb::TxnResponse {
-            header: Some(pb::ResponseHeader::default()),
-            succeeded: result.succeeded,
-            responses: responses.collect::<Result<_, _>>()?,
-        })
+        let fields = pb::TxnResponse { header: Some(header), succeeded: result.succeeded, responses: Vec::new() };
+        let mut response = LazyMessage::of(&fields);
+        for (op, result) in ops.iter().zip(result.responses) {
+            response = response.with_message(TXN_RESPONSES, self.op(op, result)?);
+        }
+        Ok(response)
     }
 
-    fn op(&mut self, op: &pb::RequestOp, result: OpResponse) -> Result<pb::ResponseOp, Status> {
-        let response = match (op.request.as_ref(), result) {
+    fn op(&mut self, op: &pb::RequestOp, result: OpResponse) -> Result<LazyMessage, Status> {
+        let (tag, response) = match (op.request.as_ref(), result) {
             (Some(Request::RequestRange(request)), OpResponse::Range(found)) => {
-                Response::ResponseRange(range(found, request, self.header()))
+                (OP_RANGE, range(found, request, self.header()))
             }
             (Some(Request::RequestPut(_)), OpResponse::Put(previous)) => {
                 self.has_written = true;
-                let prev_kv = previous.map(|entry| key_value(&entry));
-                Response::ResponsePut(pb::PutResponse { header: Some(self.header()), prev_kv })
+                (OP_PUT, put(previous, self.header()))
             }
             (Some(Request::RequestDeleteRange(_)), OpResponse::Delete(deleted, previous)) => {
                 self.has_written |= deleted > 0;
-                Response::ResponseDeleteRange(pb::DeleteRangeResponse {
-                    header: Some(self.header()),
-                    deleted: signed(deleted),
-                    prev_kvs: previous.iter().map(key_value).collect(),
-                })
+                (OP_DELETE, delete(deleted, previous, self.header()))
             }
             (Some(Request::RequestTxn(request)), OpResponse::Txn(within)) => {
-                Response::ResponseTxn(self.txn(request, within)?)
+                (OP_TXN, self.txn(request, within, pb::ResponseHeader::default())?)
             }
             _ => return Err(Status::new(Code::Internal, "etcdserver: a result of another operation")),
         };
-        Ok(pb::ResponseOp { response: Some(response) })
+        Ok(LazyMessage::default().with_message(tag, response))
     }
 
     fn header(&self) -> pb::ResponseHeader {

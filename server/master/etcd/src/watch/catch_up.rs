@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use api_proto::etcd::etcdserverpb as pb;
-use raft_state::Revision;
 use raft_state::store::{Cursor, Store, WatchError};
+use raft_state::{Event, Revision};
 
-use super::encoded_event::EncodedEvent;
 use super::hub::WatchHub;
 use super::watcher::Watcher;
 use crate::messages::signed;
@@ -23,7 +22,11 @@ pub(super) async fn run(hub: Arc<WatchHub>, store: Arc<dyn Store>, watcher: Arc<
     if hub.join(&watcher, position) {
         return;
     }
-    let ended = match store.watch_from(&watcher.prefix(), position + 1) {
+    let mut cursor = store.watch_from(&watcher.prefix(), position + 1);
+    if let Ok(cursor) = &mut cursor {
+        cursor.limit_disk_reads(Arc::new(hub.account.clone()));
+    }
+    let ended = match cursor {
         Ok(mut cursor) => loop {
             watcher.queue.wait_for_room().await;
             if watcher.is_canceled() || watcher.queue.is_closed() || hub.join(&watcher, position) {
@@ -57,14 +60,15 @@ pub(super) async fn run(hub: Arc<WatchHub>, store: Arc<dyn Store>, watcher: Arc<
     }
 }
 
-/// Reads the next events and queues those that match. Returns the revision that was reached.
+/// Reads the next events and sends those that match. Returns the revision that was reached.
 async fn queue_next(cursor: &mut dyn Cursor, watcher: &Arc<Watcher>) -> Result<Revision, WatchError> {
     let batch = cursor.next(EVENTS_MAX).await?;
-    let concerned = |event: &raft_state::Event| watcher.keys.contains(&event.entry.key) && watcher.wants(event);
-    let events: Vec<Arc<EncodedEvent>> =
-        batch.events.into_iter().filter(concerned).map(|event| Arc::new(EncodedEvent::new(event))).collect();
-    if !events.is_empty() {
+    let concerned = |event: &Event| watcher.keys.contains(&event.entry.key) && watcher.wants(event);
+    let events: Vec<Arc<Event>> = batch.events.into_iter().filter(concerned).map(Arc::new).collect();
+    if let Some(last) = events.last().map(Arc::downgrade) {
         watcher.queue.events(watcher.clone(), batch.progress, events);
+        // The cursor's reservation covers the events only until its next batch.
+        watcher.queue.wait_until(|| last.strong_count() == 0).await;
     }
     Ok(batch.progress)
 }

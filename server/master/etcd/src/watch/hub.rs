@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use api_memory::Account;
 use parking_lot::Mutex;
 use raft_state::store::{Cursor, EventBatch, Store, WatchError};
 use raft_state::{Event, Revision};
 use tokio::sync::Notify;
 
 use super::catch_up;
-use super::encoded_event::EncodedEvent;
 use super::index::Index;
 use super::watcher::Watcher;
 use crate::status::Status;
@@ -23,6 +23,8 @@ const EVENTS_MAX: usize = 1024;
 /// Follows the store's events and passes them to the synced watches.
 pub(crate) struct WatchHub {
     store: Weak<dyn Store>,
+    /// Counts what unsynced watches read from disk.
+    pub(super) account: Account,
     state: Mutex<HubState>,
     /// Notified when a watch is synced.
     synced: Notify,
@@ -52,10 +54,11 @@ struct HubState {
 
 impl WatchHub {
     /// Starts a task that follows a store until it is dropped.
-    pub(crate) fn start(store: &Arc<dyn Store>) -> Arc<Self> {
+    pub(crate) fn start(store: &Arc<dyn Store>, account: Account) -> Arc<Self> {
         let position = store.snapshot().revision();
         let hub = Arc::new(Self {
             store: Arc::downgrade(store),
+            account,
             state: Mutex::new(HubState { position, index: Index::default(), stopped: false }),
             synced: Notify::new(),
             advanced: Notify::new(),
@@ -138,7 +141,7 @@ impl WatchHub {
         for watcher in matched {
             let events = std::mem::take(&mut *watcher.pending.lock());
             if watcher.queue.has_room() {
-                let revision = events.last().map_or(last, |shared| shared.event.revision);
+                let revision = events.last().map_or(last, |shared| shared.revision);
                 watcher.queue.events(watcher.clone(), revision, events);
             } else {
                 state.index.remove(&watcher);
@@ -214,7 +217,7 @@ impl WatchHub {
 }
 
 fn match_event(index: &Index, event: Event, matched: &mut Vec<Arc<Watcher>>) {
-    let mut shared: Option<Arc<EncodedEvent>> = None;
+    let mut shared: Option<Arc<Event>> = None;
     let (key, revision) = (event.entry.key.clone(), event.revision);
     // The empty key has users and roles, which no watch may see.
     if key.is_empty() {
@@ -224,7 +227,7 @@ fn match_event(index: &Index, event: Event, matched: &mut Vec<Arc<Watcher>>) {
         if !watcher.wants(&event) {
             return;
         }
-        let shared = shared.get_or_insert_with(|| Arc::new(EncodedEvent::new(event.clone())));
+        let shared = shared.get_or_insert_with(|| Arc::new(event.clone()));
         let mut pending = watcher.pending.lock();
         if pending.is_empty() {
             matched.push(watcher.clone());

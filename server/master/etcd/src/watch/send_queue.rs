@@ -5,19 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 
+use api_memory::NoRoom;
 use api_proto::etcd::etcdserverpb as pb;
 use bytes::{BufMut, Bytes, BytesMut};
 use parking_lot::Mutex;
 use prost::Message;
-use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
-use raft_state::Revision;
+use raft_state::{Event, Revision};
 use tokio::sync::Notify;
 
-use super::encoded_event::EncodedEvent;
 use super::watcher::Watcher;
-use crate::grpc::{self, PREFIX_LEN};
+use crate::grpc::{LazyMessage, PREFIX_LEN};
 use crate::headers::Headers;
-use crate::messages::signed;
+use crate::messages::{WireEvent, field_len, signed};
 use crate::status::Status;
 
 /// The size up to which events share a message: that of etcd's fragments, and half of what gRPC's clients accept by default.
@@ -34,7 +33,7 @@ const EVENTS: u32 = 11;
 /// A queued response.
 enum QueuedResponse {
     Control(pb::WatchResponse),
-    Events { watcher: Arc<Watcher>, header: pb::ResponseHeader, events: Vec<Arc<EncodedEvent>> },
+    Events { watcher: Arc<Watcher>, header: pb::ResponseHeader, events: VecDeque<Arc<Event>> },
 }
 
 impl QueuedResponse {
@@ -42,18 +41,22 @@ impl QueuedResponse {
     fn cost(&self) -> usize {
         match self {
             Self::Control(_) => 64,
-            Self::Events { events, .. } => {
-                64 + events.iter().map(|event| 64 + event.event.entry.value_len()).sum::<usize>()
-            }
+            Self::Events { events, .. } => 64 + events.iter().map(event_cost).sum::<usize>(),
         }
     }
+}
+
+fn event_cost(event: &Arc<Event>) -> usize {
+    64 + event.entry.value_len()
 }
 
 /// The send queue of a stream.
 pub(super) struct SendQueue {
     headers: Arc<Headers>,
     state: Mutex<QueueState>,
-    /// Notified when the queue has room again, and when a watch is synced.
+    /// The rest of a message that is too long to encode at once.
+    long_message: Mutex<LazyMessage>,
+    /// Notified when responses have left the queue, and when a watch is synced.
     pub(super) changed: Notify,
 }
 
@@ -70,7 +73,7 @@ struct QueueState {
 
 impl SendQueue {
     pub(super) fn new(headers: Arc<Headers>) -> Self {
-        Self { headers, state: Mutex::default(), changed: Notify::new() }
+        Self { headers, state: Mutex::default(), long_message: Mutex::default(), changed: Notify::new() }
     }
 
     /// The header of a response at a revision.
@@ -84,8 +87,8 @@ impl SendQueue {
     }
 
     /// Queues events of a watch. `revision` is that of the response's header.
-    pub(super) fn events(&self, watcher: Arc<Watcher>, revision: Revision, events: Vec<Arc<EncodedEvent>>) {
-        self.push(QueuedResponse::Events { watcher, header: self.header(revision), events });
+    pub(super) fn events(&self, watcher: Arc<Watcher>, revision: Revision, events: Vec<Arc<Event>>) {
+        self.push(QueuedResponse::Events { watcher, header: self.header(revision), events: events.into() });
     }
 
     fn push(&self, item: QueuedResponse) {
@@ -111,11 +114,16 @@ impl SendQueue {
 
     /// Waits until the stream is not slow.
     pub(super) async fn wait_for_room(&self) {
+        self.wait_until(|| self.has_room()).await;
+    }
+
+    /// Waits for a condition that responses fulfil by leaving the queue.
+    pub(super) async fn wait_until(&self, is_met: impl Fn() -> bool) {
         loop {
             let changed = self.changed.notified();
             tokio::pin!(changed);
             changed.as_mut().enable();
-            if self.has_room() {
+            if is_met() {
                 return;
             }
             changed.await;
@@ -129,6 +137,8 @@ impl SendQueue {
             .items
             .retain(|item| !matches!(item, QueuedResponse::Events { watcher: of, .. } if of.serial == watcher.serial));
         state.bytes = state.items.iter().map(QueuedResponse::cost).sum();
+        drop(state);
+        self.changed.notify_waiters();
     }
 
     /// Ends the stream after the queued responses.
@@ -148,6 +158,7 @@ impl SendQueue {
         let mut state = self.state.lock();
         *state = QueueState { closed: true, ..QueueState::default() };
         drop(state);
+        *self.long_message.lock() = LazyMessage::default();
         self.changed.notify_waiters();
     }
 
@@ -157,87 +168,105 @@ impl SendQueue {
 
     /// The next chunk of messages.
     pub(super) fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
-        let mut taken = Vec::new();
-        {
+        let mut long_message = self.long_message.lock();
+        if let Some(chunk) = long_message.next_chunk() {
+            self.changed.notify_waiters();
+            return Poll::Ready(Some(Ok(chunk)));
+        }
+        let mut out = BytesMut::new();
+        while out.len() < CHUNK_BYTES {
             let mut state = self.state.lock();
-            let mut bytes = 0;
-            while bytes < CHUNK_BYTES
-                && let Some(item) = state.items.pop_front()
-            {
-                bytes += item.cost();
-                taken.push(item);
-            }
-            state.bytes -= bytes;
-            if taken.is_empty() {
+            let Some(message) = state.take_message() else {
+                if !out.is_empty() {
+                    break;
+                }
                 if let Some(end) = state.end.take() {
                     return Poll::Ready(end.err().map(Err));
                 }
                 state.waker = Some(cx.waker().clone());
                 return Poll::Pending;
+            };
+            drop(state);
+            if message.events_len > MESSAGE_BYTES_MAX {
+                let whole = LazyMessage::of(&message.head).with_events(EVENTS, message.with_previous, message.events);
+                *long_message = whole.framed().ok_or(NoRoom::TooLarge)?;
+                out.extend(long_message.next_chunk());
+                break;
             }
-        }
-        let mut out = BytesMut::with_capacity(4096);
-        for item in &taken {
-            write(item, &mut out);
+            message.write(&mut out);
         }
         self.changed.notify_waiters();
         Poll::Ready(Some(Ok(out.freeze())))
     }
 }
 
-fn write(item: &QueuedResponse, out: &mut BytesMut) {
-    match item {
-        QueuedResponse::Control(response) => grpc::append(response, out),
-        QueuedResponse::Events { watcher, header, events } => {
-            watcher.has_sent.store(true, Ordering::Relaxed);
-            let mut rest = &events[..];
-            while !rest.is_empty() {
-                let (now, later) = rest.split_at(message_len(rest, watcher));
+/// One `WatchResponse`.
+#[derive(Default)]
+struct WatchMessage {
+    /// The fields other than the events.
+    head: pb::WatchResponse,
+    events: Vec<Arc<Event>>,
+    events_len: usize,
+    with_previous: bool,
+}
+
+impl WatchMessage {
+    fn write(&self, out: &mut BytesMut) {
+        let length = self.head.encoded_len() + self.events_len;
+        out.reserve(PREFIX_LEN + length);
+        out.put_u8(0);
+        out.put_u32(u32::try_from(length).expect("longer messages are lazy"));
+        self.head.encode(out).expect("room was made");
+        self.events.iter().for_each(|event| WireEvent::of(event, self.with_previous).put(EVENTS, out));
+    }
+}
+
+impl QueueState {
+    /// Takes the first response, or as many of its events as fit a message.
+    fn take_message(&mut self) -> Option<WatchMessage> {
+        let message = match self.items.front_mut()? {
+            QueuedResponse::Control(head) => WatchMessage { head: std::mem::take(head), ..WatchMessage::default() },
+            QueuedResponse::Events { watcher, header, events: queued } => {
+                watcher.has_sent.store(true, Ordering::Relaxed);
+                let (count, events_len) = next_message_size(queued.make_contiguous(), watcher);
+                let is_last = count == queued.len();
+                let events: Vec<_> =
+                    if is_last { std::mem::take(queued).into() } else { queued.drain(..count).collect() };
+                self.bytes -= events.iter().map(event_cost).sum::<usize>();
+
                 let mut header = *header;
                 // Clients resume after the header's revision.
-                if let (false, Some(next)) = (watcher.fragment, later.first()) {
-                    header.revision = signed(next.event.revision - 1);
+                if let (false, Some(next)) = (watcher.fragment, queued.front()) {
+                    header.revision = signed(next.revision - 1);
                 }
-                let fragment = watcher.fragment && !later.is_empty();
+                let fragment = watcher.fragment && !is_last;
                 let head =
                     pb::WatchResponse { header: Some(header), watch_id: watcher.id, fragment, ..Default::default() };
-                write_events(&head, now, watcher.with_previous, out);
-                rest = later;
+                let message = WatchMessage { head, events, events_len, with_previous: watcher.with_previous };
+                if !is_last {
+                    return Some(message);
+                }
+                message
             }
-        }
+        };
+        self.bytes -= self.items.pop_front()?.cost();
+        Some(message)
     }
 }
 
-/// The number of events in the next message, at least one. Only a watch that takes fragments gets part of a revision.
-fn message_len(events: &[Arc<EncodedEvent>], watcher: &Watcher) -> usize {
-    let mut bytes = 128;
+/// The number of events in the next message, at least one, and their length. Only a watch that takes fragments gets part of a revision.
+fn next_message_size(events: &[Arc<Event>], watcher: &Watcher) -> (usize, usize) {
+    const HEAD_BYTES: usize = 128;
+    let mut bytes = 0;
     let mut count = 0;
-    for group in events.chunk_by(|a, b| !watcher.fragment && a.event.revision == b.event.revision) {
-        bytes += group.iter().map(|event| event_len(event.encoded(watcher.with_previous))).sum::<usize>();
-        if count > 0 && bytes >= MESSAGE_BYTES_MAX {
+    for group in events.chunk_by(|a, b| !watcher.fragment && a.revision == b.revision) {
+        let more: usize =
+            group.iter().map(|event| field_len(EVENTS, WireEvent::of(event, watcher.with_previous).len())).sum();
+        if count > 0 && HEAD_BYTES + bytes + more >= MESSAGE_BYTES_MAX {
             break;
         }
+        bytes += more;
         count += group.len();
     }
-    count
-}
-
-fn event_len(encoded: &Bytes) -> usize {
-    key_len(EVENTS) + encoded_len_varint(encoded.len() as u64) + encoded.len()
-}
-
-/// Writes a response from its other fields and the encoded events. Protobuf allows fields in any order.
-fn write_events(head: &pb::WatchResponse, events: &[Arc<EncodedEvent>], with_previous: bool, out: &mut BytesMut) {
-    let length: usize =
-        head.encoded_len() + events.iter().map(|event| event_len(event.encoded(with_previous))).sum::<usize>();
-    out.reserve(PREFIX_LEN + length);
-    out.put_u8(0);
-    out.put_u32(u32::try_from(length).expect("a revision's events are below 4 GiB"));
-    head.encode(out).expect("room was made");
-    for event in events {
-        let encoded = event.encoded(with_previous);
-        encode_key(EVENTS, WireType::LengthDelimited, out);
-        encode_varint(encoded.len() as u64, out);
-        out.put_slice(encoded);
-    }
+    (count, bytes)
 }

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use raft_state::{Event, KeyRange, RangeEnd, Revision};
 
-use super::encoded_event::EncodedEvent;
 use super::send_queue::SendQueue;
 
 /// A watch.
@@ -34,7 +33,7 @@ pub(super) struct Watcher {
     /// Whether it was canceled, by the client or by this member.
     pub(super) canceled: AtomicBool,
     /// Events of the batch that the hub is publishing.
-    pub(super) pending: Mutex<Vec<Arc<EncodedEvent>>>,
+    pub(super) pending: Mutex<Vec<Arc<Event>>>,
 }
 
 impl Watcher {

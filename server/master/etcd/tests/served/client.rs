@@ -79,7 +79,17 @@ impl TestServer {
     }
 
     pub fn configured(store: Arc<dyn Store>, read_only: Option<Bytes>, settings: Settings) -> Self {
+        Self::in_pool(Arc::default(), store, read_only, settings)
+    }
+
+    pub fn in_pool(
+        memory: Arc<api_memory::Pool>,
+        store: Arc<dyn Store>,
+        read_only: Option<Bytes>,
+        settings: Settings,
+    ) -> Self {
         let api = EtcdApi::new(Options {
+            memory,
             store,
             member: Arc::new(TestMember),
             cluster_id: "test".to_owned(),

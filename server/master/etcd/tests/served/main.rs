@@ -8,6 +8,7 @@ mod lagging;
 mod leases;
 mod locks;
 mod maintenance;
+mod memory;
 mod txn;
 mod users;
 mod watches;

@@ -50,6 +50,8 @@ pub struct MasterStatus {
 pub struct StatusParts {
     /// The member.
     pub node: Arc<Node>,
+    /// Its memory.
+    pub memory: super::memory_pools::MemoryPools,
     /// Its API's counters.
     pub requests: Arc<api_rest::Metrics>,
     /// Its manager's counters.
@@ -71,10 +73,21 @@ pub struct StatusParts {
 impl MasterStatus {
     /// Registers all metrics, and takes samples for as long as the result lives.
     pub fn new(parts: StatusParts) -> Arc<Self> {
-        let StatusParts { node, requests, manager, certificates, keyring, has_ca_key, backups, data_dir, identity } =
-            parts;
+        let StatusParts {
+            node,
+            memory,
+            requests,
+            manager,
+            certificates,
+            keyring,
+            has_ca_key,
+            backups,
+            data_dir,
+            identity,
+        } = parts;
         let mut registry = Registry::default();
         registry.register_collector(Box::new(store::StoreMetrics {
+            memory,
             usage: Default::default(),
             node: node.clone(),
             data_dir,

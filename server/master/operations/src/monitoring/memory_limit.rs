@@ -1,24 +1,6 @@
-//! The memory that this process may use: the machine's, or the lowest limit of its cgroups. The store's budget follows from it.
+//! The memory that this process may use: the machine's, or the lowest limit of its cgroups. The pools' sizes follow from it.
 
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
-
-use raft_node::Metrics;
-
-/// A limit can change while the master runs, and clients can write a hundred MB in this time.
-const READ_EVERY: Duration = Duration::from_secs(1);
-
-/// Keeps the limit in the member's metrics current, from where it is reported to the leader.
-pub async fn report_memory_limit(metrics: Arc<Metrics>) {
-    loop {
-        if let Some(bytes) = memory_limit_bytes() {
-            metrics.memory_limit_bytes.store(bytes, Ordering::Relaxed);
-        }
-        tokio::time::sleep(READ_EVERY).await;
-    }
-}
 
 /// The machine's memory, or the limit of this process's cgroup if that is lower.
 pub fn memory_limit_bytes() -> Option<u64> {

@@ -7,6 +7,7 @@ mod history;
 pub mod lineage;
 mod master_status;
 mod memory_limit;
+mod memory_pools;
 pub mod other_clusters;
 pub mod report;
 mod sampler;
@@ -24,7 +25,8 @@ use raft_state::store::Store;
 use trireme_metrics::routes::{METRICS, encode, observers_only};
 
 pub use master_status::{ManagerMetrics, MasterStatus, StatusParts};
-pub use memory_limit::{memory_limit_bytes, report_memory_limit};
+pub use memory_limit::memory_limit_bytes;
+pub use memory_pools::{MemoryPools, PoolUsage};
 
 /// A master's routes.
 pub fn router(master: Arc<MasterStatus>) -> Router {

@@ -14,11 +14,13 @@ use raft_node::{Histogram, Node, RaftStatus};
 use raft_state::Snapshot;
 use raft_state::store::{Store, StoreStatus};
 
+use super::memory_pools::MemoryPools;
 use super::store_usage::StoreUsage;
 
 /// Reads the member's metrics whenever Prometheus asks.
 pub struct StoreMetrics {
     pub(super) node: Arc<Node>,
+    pub(super) memory: MemoryPools,
     pub(super) data_dir: PathBuf,
     pub(super) usage: Mutex<StoreUsage>,
 }
@@ -176,6 +178,12 @@ impl StoreMetrics {
             gauge(encoder, "trireme_store_size_bytes", "Size of all live keys and values", usage.used_bytes)?;
             let help = "Size at which writes that grow the store are refused";
             gauge(encoder, "trireme_store_memory_budget_bytes", help, usage.budget_bytes)?;
+        }
+        let mut pools = encoder.encode_descriptor(MemoryPools::METRIC, MemoryPools::HELP, None, MetricType::Gauge)?;
+        for pool in self.memory.usage() {
+            for (quantity, bytes) in [("used", pool.used_bytes), ("capacity", pool.capacity_bytes)] {
+                ConstGauge::new(bytes).encode(pools.encode_family(&[("pool", pool.name), ("quantity", quantity)])?)?;
+            }
         }
         let help = "Size of the 50 largest pairs of resource and namespace";
         let mut sizes = encoder.encode_descriptor("trireme_store_resource_bytes", help, None, MetricType::Gauge)?;

@@ -237,8 +237,11 @@ where
     let Some((protocol, first)) = first_bytes(&mut stream, SILENCE_MAX, &mut stop).await? else { return Ok(()) };
     let streams_max = api.streams_max();
     let last_answer = LastAnswer::new(protocol, &stop);
+    let reader = api_memory::Connection::default();
+    let watched = reader.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
         let (api, last_answer, client) = (api.clone(), last_answer.clone(), client.clone());
+        let reader = reader.clone();
         let span = tracing.as_ref().and_then(|tracing| tracing.begin_call(&request));
         async move {
             if audience == Audience::Monitoring {
@@ -264,6 +267,7 @@ where
                 None => call.await,
             };
             let mut response = response.unwrap_or_else(|panic| EtcdApi::panicked(is_grpc, panic));
+            response.body_mut().set_connection(&reader);
             last_answer.mark(&mut response);
             Ok(response)
         }
@@ -286,7 +290,11 @@ where
     let stream = TokioIo::new(AuthorityRewriter::new(stream, &first));
     let connection =
         graceful_shutdown::serve(builder.serve_connection_with_upgrades(stream, service).into_owned(), protocol, stop);
-    ConnectionTask::new(Box::pin(cork.run(connection)), calls).await.map_err(|error| anyhow!(error))
+    tokio::select! {
+        biased;
+        ended = ConnectionTask::new(Box::pin(cork.run(connection)), calls) => ended.map_err(|error| anyhow!(error)),
+        () = watched.stalled() => bail!("the client does not read, and other requests need its memory"),
+    }
 }
 
 #[cfg(test)]

@@ -18,6 +18,8 @@ use trireme_backup::BackupSource;
 const CHUNKS_AHEAD: usize = 4;
 /// gRPC clients take 4 MiB, and one value may be larger.
 const CHUNK_BYTES_MAX: usize = 2 << 20;
+/// The room for the chunks that are made ahead.
+pub(super) const AHEAD_BYTES: usize = CHUNKS_AHEAD * CHUNK_BYTES_MAX;
 
 type Chunks = BoxStream<'static, Result<v1::BackupChunk, Status>>;
 

@@ -12,7 +12,7 @@ use tonic::Status;
 
 const ENCODING: &str = "grpc-encoding";
 /// A message begins with a flag that says whether it is compressed, and four bytes of length.
-const HEAD_BYTES: usize = 5;
+pub(super) const HEAD_BYTES: usize = 5;
 
 pub(super) fn is_used(request: &Request) -> bool {
     request.headers().get(ENCODING).is_some_and(|encoding| encoding == "gzip")

@@ -15,6 +15,7 @@ mod maintenance;
 mod messages;
 mod objects;
 mod request_body;
+mod response_body;
 mod rest_call;
 mod revocations;
 mod status;
@@ -25,13 +26,14 @@ mod txn;
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use api_memory::{Account, Pool};
 use api_proto::v1;
 use api_proto::v1::cluster_server::ClusterServer;
 use api_proto::v1::maintenance_server::MaintenanceServer;
 use api_proto::v1::objects_server::ObjectsServer;
 use api_proto::v1::store_server::StoreServer;
 use axum::Router;
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use raft_node::Node;
@@ -45,8 +47,6 @@ use trireme_backup::BackupSource;
 pub use audit::mark_audited;
 pub use join::JoinCredentials;
 
-/// The largest request: what a proposal may hold, and a little for what is around it.
-const REQUEST_BYTES_MAX: usize = 17 << 20;
 /// The services that health checks may name.
 const SERVICES: [&str; 5] =
     ["", "trireme.v1.Objects", "trireme.v1.Store", "trireme.v1.Maintenance", "trireme.v1.Cluster"];
@@ -64,6 +64,8 @@ pub struct Options {
     pub source: BackupSource,
     /// What joining masters get.
     pub credentials: Arc<JoinCredentials>,
+    /// The memory of requests, which the other APIs of this process share.
+    pub memory: Arc<Pool>,
 }
 
 /// The routes of all services, without a fallback: other paths belong to the Kubernetes API.
@@ -80,17 +82,23 @@ pub fn router(options: &Options) -> anyhow::Result<Router> {
     };
     let reflection_v1 = reflection().build_v1()?.max_decoding_message_size(request_body::SMALL_BYTES_MAX);
     let reflection_v1alpha = reflection().build_v1alpha()?.max_decoding_message_size(request_body::SMALL_BYTES_MAX);
+    let account = options.memory.account();
     let store = StoreServer::new(store::Service::new(
         options.node.clone(),
         options.source.keyring.clone(),
         options.registry_is_free,
+        account.clone(),
     ))
-    .max_decoding_message_size(REQUEST_BYTES_MAX);
-    let maintenance = MaintenanceServer::new(maintenance::Service::new(options.node.clone(), options.source.clone()));
+    .max_decoding_message_size(request_body::REQUEST_BYTES_MAX);
+    let maintenance = MaintenanceServer::new(maintenance::Service::new(
+        options.node.clone(),
+        options.source.clone(),
+        account.clone(),
+    ));
     let cluster = ClusterServer::new(cluster::Service::new(options.node.clone(), options.credentials.clone()));
     let router = serve(serve(serve(Router::new(), store), maintenance), cluster);
     let router = serve(serve(serve(router, reflection_v1), reflection_v1alpha), health);
-    Ok(router.route_layer(middleware::from_fn(authorize)))
+    Ok(router.route_layer(middleware::from_fn_with_state(account, authorize)))
 }
 
 /// The routes of `trireme.v1.Objects`. The API's own filters see every call.
@@ -110,18 +118,21 @@ where
 }
 
 /// Authorizes a call by the client's groups.
-async fn authorize(request: Request, next: Next) -> Response {
+async fn authorize(State(account): State<Account>, request: Request, next: Next) -> Response {
     let path = request.uri().path();
     if path.starts_with("/grpc.health.") || FOR_JOINERS.contains(&path) {
         return request_body::read_small(request, next).await;
     }
     let refusal = match request.extensions().get::<api_rest::Identity>() {
         None => Status::unauthenticated("a client certificate is needed"),
-        Some(identity) if identity.is_in("system:masters") => {
-            return next.run(gzip::inflate(request, REQUEST_BYTES_MAX)).await;
-        }
         Some(_) if path.starts_with("/grpc.reflection.") => {
             return next.run(gzip::inflate(request, request_body::SMALL_BYTES_MAX)).await;
+        }
+        Some(identity) if identity.is_in("system:masters") => {
+            match request_body::read_large(account, request, next).await {
+                Ok(response) => return response,
+                Err(refusal) => status::mark_not_applied(refusal),
+            }
         }
         Some(identity) => {
             let method = path.trim_start_matches('/');

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api_memory::{Account, Stage};
 use api_proto::v1;
 use futures::stream::BoxStream;
 use raft_node::Node;
@@ -11,17 +12,19 @@ use tonic::{Request, Response, Status};
 use trireme_backup::BackupSource;
 
 use crate::deadline::deadline;
-use crate::{audit, backup, join, status};
+use crate::rest_call::no_room;
+use crate::{audit, backup, join, response_body, status};
 
 /// The service.
 pub(super) struct Service {
     node: Arc<Node>,
     source: BackupSource,
+    account: Account,
 }
 
 impl Service {
-    pub(super) fn new(node: Arc<Node>, source: BackupSource) -> Self {
-        Self { node, source }
+    pub(super) fn new(node: Arc<Node>, source: BackupSource, account: Account) -> Self {
+        Self { node, source, account }
     }
 }
 
@@ -34,10 +37,13 @@ impl v1::maintenance_server::Maintenance for Service {
             audit::annotate("keys", "secrets.key");
             join::require_certified_administrator(&request, "a backup with the keys of Secrets")?;
         }
-        let read = self.node.read(ReadLevel::Linearizable, deadline(request.metadata())).await;
+        let until = deadline(request.metadata());
+        let room = self.account.reserve(Stage::Selection, backup::AHEAD_BYTES, until).await.map_err(no_room)?;
+        let read = self.node.read(ReadLevel::Linearizable, until).await;
         let snapshot = read.map_err(|error| status::from_read_error(&error))?;
         let history = self.node.history_table().filter(|_| request.get_ref().history);
-        backup::stream(&self.source, snapshot, history, request.get_ref()).map(Response::new)
+        let chunks = backup::stream(&self.source, snapshot, history, request.get_ref())?;
+        Ok(response_body::paced(response_body::stream(chunks), room))
     }
 
     async fn compact(&self, request: Request<v1::CompactRequest>) -> Result<Response<v1::CompactResponse>, Status> {

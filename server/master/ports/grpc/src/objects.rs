@@ -6,18 +6,16 @@ use api_proto::v1::patch_object_request::Type as PatchType;
 use axum::Router;
 use axum::body::BodyDataStream;
 use bytes::{Bytes, BytesMut};
+use futures::TryStreamExt;
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt, TryStreamExt};
 use http::Method;
 use serde::Deserialize;
 use tonic::{Request, Response, Status};
 
 use crate::rest_call::{RestCall, failure, invalid, parse, path, read};
-use crate::{discovery, history, status};
+use crate::{discovery, history, response_body, status};
 
 const JSON: &str = "application/json";
-/// The list of deleted objects is in memory already. This only bounds what an aggregated API may send.
-const LIST_BYTES_MAX: usize = 1 << 30;
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -103,7 +101,7 @@ impl v1::objects_server::Objects for Service {
             .with("labelSelector", &watch.label_selector)
             .with("fieldSelector", &watch.field_selector);
         let body = call.send(&self.api, Method::GET, &target).await?.into_body().into_data_stream();
-        Ok(Response::new(stream::try_unfold(Events { body, pending: BytesMut::new() }, Events::next).boxed()))
+        Ok(response_body::stream(stream::try_unfold(Events { body, pending: BytesMut::new() }, Events::next)))
     }
 
     async fn create(&self, request: Request<v1::WriteObjectRequest>) -> Answer<v1::Object> {
@@ -185,10 +183,17 @@ struct Events {
 
 impl Events {
     async fn next(mut self) -> Result<Option<(v1::ObjectEvent, Self)>, Status> {
+        let mut searched = 0;
         loop {
-            if let Some(end) = self.pending.iter().position(|byte| *byte == b'\n') {
-                return Ok(Some((event(&self.pending.split_to(end + 1).freeze())?, self)));
+            if let Some(end) = self.pending[searched..].iter().position(|byte| *byte == b'\n') {
+                let line = self.pending.split_to(searched + end + 1).freeze();
+                if self.pending.is_empty() {
+                    // An idle watch keeps no buffer.
+                    self.pending = BytesMut::new();
+                }
+                return Ok(Some((event(&line)?, self)));
             }
+            searched = self.pending.len();
             match self.body.try_next().await.map_err(|error| Status::unavailable(error.to_string()))? {
                 Some(more) => self.pending.extend_from_slice(&more),
                 None => return Ok(None),
@@ -216,11 +221,12 @@ struct List<'a> {
     items: Vec<&'a RawValue>,
 }
 
-/// The length of a list, which may be too large for a message.
+/// The length of a list. Only that of an aggregated API must be read for it.
 async fn count_items(response: axum::response::Response) -> Result<u64, Status> {
-    let body = axum::body::to_bytes(response.into_body(), LIST_BYTES_MAX).await;
-    let body = body.map_err(|error| Status::internal(format!("cannot count the deleted objects: {error}")))?;
-    Ok(parse::<List<'_>>(&body)?.items.len() as u64)
+    if let Some(api_rest::ItemCount(count)) = response.extensions().get() {
+        return Ok(*count as u64);
+    }
+    Ok(parse::<List<'_>>(&read(response).await?)?.items.len() as u64)
 }
 
 fn event(line: &Bytes) -> Result<v1::ObjectEvent, Status> {

@@ -1,9 +1,9 @@
-//! Limits on the bodies of gRPC calls that others than administrators can make. tonic reads a message before any code of ours
-//! sees the call, and waits for it without a limit.
+//! Limits on the bodies of gRPC calls. tonic reads a message before any code of ours sees the call, and waits for it without a limit.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_memory::{Account, BodyError, Connection, Stage};
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -12,9 +12,13 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use crate::deadline::deadline;
-use crate::gzip;
-use crate::rest_call::failure;
+use crate::rest_call::{failure, no_room};
+use crate::{gzip, response_body};
 
+/// The largest message of an administrator: what a proposal may hold, and a little for what is around it.
+pub(super) const REQUEST_BYTES_MAX: usize = 17 << 20;
+/// The copies of such a message: decoded, in the command, in the log entry, and on the way to another member.
+const REQUEST_COPIES: usize = 4;
 /// The largest message about an object: gRPC's default, which is above the limit of a REST body, and its frame.
 const OBJECT_BYTES_MAX: usize = (4 << 20) + 5;
 /// The largest message of a call that needs no credentials. A request to join has two certificate requests of 1 to 2 KB.
@@ -26,15 +30,44 @@ const SMALL_TIME_LIMIT: Duration = Duration::from_secs(10);
 pub(super) async fn read_authenticated(State(api): State<Arc<api_rest::Api>>, call: Request, next: Next) -> Response {
     let deadline = deadline(&MetadataMap::from_headers(call.headers().clone()));
     let read = match api.read_authenticated(call, OBJECT_BYTES_MAX, deadline).await {
-        Ok(call) if gzip::is_used(&call) => {
+        Ok((call, _compressed)) if gzip::is_used(&call) => {
             api.read_authenticated(gzip::inflate(call, OBJECT_BYTES_MAX), OBJECT_BYTES_MAX, deadline).await
         }
         read => read,
     };
     match read {
-        Ok(call) => next.run(call).await,
+        Ok((call, room)) => {
+            let account = room.account().clone();
+            // The request to the Kubernetes API reserves its body itself.
+            drop(room);
+            serve(account, call, next).await
+        }
         Err(status) => failure(status.code.into(), &status.to_json()).into_http(),
     }
+}
+
+/// Reads the message of an administrator's call, and waits for the room to work on it.
+pub(super) async fn read_large(account: Account, call: Request, next: Next) -> Result<Response, Status> {
+    let deadline = deadline(&MetadataMap::from_headers(call.headers().clone()));
+    let (head, body) = gzip::inflate(call, REQUEST_BYTES_MAX).into_parts();
+    let mut room = account.empty(Stage::Body);
+    let read =
+        tokio::time::timeout_at(deadline.into(), room.read_body(body, gzip::HEAD_BYTES + REQUEST_BYTES_MAX)).await;
+    let message = read.map_err(|_| Status::deadline_exceeded("the message did not arrive in time"))?.map_err(
+        |error| match error {
+            BodyError::TooLong => Status::out_of_range(format!("the message is larger than {REQUEST_BYTES_MAX} bytes")),
+            BodyError::NoRoom(refusal) => no_room(refusal),
+            BodyError::Broken(error) => Status::from_error(error.into()),
+        },
+    )?;
+    let _work = account.reserve(Stage::Work, message.len() * REQUEST_COPIES, deadline).await.map_err(no_room)?;
+    drop(room);
+    Ok(serve(account, Request::from_parts(head, Body::from(message)), next).await)
+}
+
+async fn serve(account: Account, call: Request, next: Next) -> Response {
+    let connection = call.extensions().get::<Connection>().cloned();
+    response_body::deliver(next.run(call).await, account, connection.as_ref())
 }
 
 /// Reads the message of a call that anybody may make.

@@ -8,6 +8,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
+use futures::TryStreamExt;
 use http::{Extensions, HeaderMap, HeaderValue, Method, header};
 use serde::Deserialize;
 use tonic::{Code, Status};
@@ -22,7 +23,7 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// The items of a page when the client names no limit, as with kubectl.
 const PAGE_ITEMS: u32 = 500;
-/// The JSON of such a page. gRPC clients take 4 MiB, and a message adds less than 1 KiB to each item.
+/// The JSON of such a page. gRPC clients take 4 MiB, and a message adds a little to each item.
 const PAGE_BYTES_MAX: usize = (4 << 20) - (512 << 10);
 
 /// A request in the making, with the credentials of its call.
@@ -106,15 +107,17 @@ impl RestCall {
         self
     }
 
-    /// Reads a page of a list. Without a limit, it asks for fewer and fewer items until the page fits a message.
-    pub(super) async fn page(self, api: &Router, path: &str, limit: u32) -> Result<Bytes, Status> {
+    /// Reads a page of a list. The API cuts it to fit a message and the master's memory. An aggregated API does not, so
+    /// without a limit it is asked for fewer and fewer items.
+    pub(super) async fn page(mut self, api: &Router, path: &str, limit: u32) -> Result<Bytes, Status> {
+        self.extensions.insert(api_rest::PageBytes(if limit == 0 { PAGE_BYTES_MAX } else { ANSWER_BYTES_MAX }));
         let mut items = if limit == 0 { PAGE_ITEMS } else { limit };
         loop {
             let response = self.clone().with("limit", &items.to_string()).send_to(api, Method::GET, path).await?;
             if limit != 0 || items == 1 {
                 return read(response).await;
             }
-            match axum::body::to_bytes(response.into_body(), PAGE_BYTES_MAX).await {
+            match read_up_to(response, PAGE_BYTES_MAX).await {
                 Ok(page) => return Ok(page),
                 Err(_) => items = items.div_ceil(4),
             }
@@ -147,10 +150,29 @@ pub(super) fn invalid(message: impl Into<String>) -> Status {
     failure(400, &api_rest::Status::bad_request(message).to_json())
 }
 
+/// The refusal of a call for which there is no memory, as REST words it.
+pub(super) fn no_room(refusal: api_memory::NoRoom) -> Status {
+    let status = api_rest::Status::from(refusal);
+    failure(status.code.into(), &status.to_json())
+}
+
 /// The whole body of a response.
 pub(super) async fn read(response: Response) -> Result<Bytes, Status> {
-    let body = axum::body::to_bytes(response.into_body(), ANSWER_BYTES_MAX).await;
-    body.map_err(|error| Status::resource_exhausted(format!("cannot encode the response: {error}")))
+    read_up_to(response, ANSWER_BYTES_MAX).await
+}
+
+/// Chunks are copied and dropped, because the next one may wait for their room.
+async fn read_up_to(response: Response, bytes_max: usize) -> Result<Bytes, Status> {
+    let failed = |why: &dyn std::fmt::Display| Status::resource_exhausted(format!("cannot encode the response: {why}"));
+    let mut chunks = response.into_body().into_data_stream();
+    let mut whole = Vec::new();
+    while let Some(chunk) = chunks.try_next().await.map_err(|error| failed(&error))? {
+        if whole.len() + chunk.len() > bytes_max {
+            return Err(failed(&"length limit exceeded"));
+        }
+        whole.extend_from_slice(&chunk);
+    }
+    Ok(whole.into())
 }
 
 /// Decodes an answer, or a part of it.

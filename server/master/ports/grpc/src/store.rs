@@ -1,8 +1,10 @@
 //! `trireme.v1.Store`: reads, watches, transactions and leases.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api_memory::{Account, PastError, Reservation, Stage, UNCOUNTED_BYTES_MAX};
 use api_proto::v1;
 use bytes::Bytes;
 use futures::StreamExt;
@@ -15,6 +17,8 @@ use tonic::{Request, Response, Status};
 
 use crate::deadline::deadline;
 use crate::messages::{LOWEST_KEY, entry, range};
+use crate::response_body::{self, paced};
+use crate::rest_call::no_room;
 use crate::status::mark_not_applied;
 use crate::store_write::StoreWrite;
 use crate::{status, txn};
@@ -37,37 +41,39 @@ pub(super) struct Service {
     keyring: Arc<dyn Keyring>,
     store: Arc<dyn Store>,
     registry_is_free: bool,
+    account: Account,
 }
 
 impl Service {
-    pub(super) fn new(node: Arc<Node>, keyring: Arc<dyn Keyring>, registry_is_free: bool) -> Self {
-        Self { store: api_rest::quorum::fail_fast(node.clone()), node, keyring, registry_is_free }
+    pub(super) fn new(node: Arc<Node>, keyring: Arc<dyn Keyring>, registry_is_free: bool, account: Account) -> Self {
+        Self { store: api_rest::quorum::fail_fast(node.clone()), node, keyring, registry_is_free, account }
     }
 
-    /// The responses of a transaction that was applied after this revision; none if that is compacted.
+    /// The responses of a transaction that was applied after this revision; none if that is compacted or too large.
     async fn replay(&self, txn: &Txn, revision: Revision, until: Instant) -> Result<OpResponses, Status> {
         let mut footprint = txn::Footprint::default();
         footprint.add(txn);
         let keys = footprint.keys.unwrap_or(KeyRange::one(LOWEST_KEY.into()));
-        match self.store.read_past(PastRead::of(keys, revision), until).await {
-            Ok(past) => Ok(State::replay_txn(past.snapshot, self.keyring.clone(), txn, &footprint.leases)),
-            Err(ReadError::Compacted { .. }) => Ok(OpResponses::default()),
-            Err(error) => Err(status::from_read_error(&error)),
+        match self.account.read_past(&*self.store, PastRead::of(keys, revision), until).await {
+            Ok((past, _room)) => Ok(State::replay_txn(past.snapshot, self.keyring.clone(), txn, &footprint.leases)),
+            Err(PastError::Read(ReadError::Compacted { .. }) | PastError::NoRoom(_)) => Ok(OpResponses::default()),
+            Err(PastError::Read(error)) => Err(status::from_read_error(&error)),
         }
     }
 
-    /// A snapshot in which the first `limit` of the keys are as fresh as requested.
+    /// A snapshot in which the first `limit` of the keys are as fresh as requested. The reservation covers old versions.
     async fn read(
         &self,
         freshness: Option<v1::Freshness>,
         keys: KeyRange,
         limit: usize,
         until: Instant,
-    ) -> Result<Snapshot, Status> {
+    ) -> Result<(Snapshot, Reservation), Status> {
         use v1::freshness::Level;
+        let room = self.account.empty(Stage::Selection);
         let level = match freshness.and_then(|f| f.level) {
             None | Some(Level::Local(false)) => ReadLevel::Linearizable,
-            Some(Level::Local(true)) => return Ok(self.store.snapshot()),
+            Some(Level::Local(true)) => return Ok((self.store.snapshot(), room)),
             Some(Level::AtLeast(revision)) => ReadLevel::AtLeast(revision),
             Some(Level::Exact(revision)) => {
                 if revision > self.store.snapshot().revision() {
@@ -77,11 +83,15 @@ impl Service {
                         return Err(status::refused(&Refusal::FutureRevision { requested: revision, current }));
                     }
                 }
-                let past = self.store.read_past(PastRead { revision, keys, limit }, until).await;
-                return past.map(|past| past.snapshot).map_err(|error| status::from_read_error(&error));
+                let read = PastRead { limit, ..PastRead::of(keys, revision) };
+                return match self.account.read_past(&*self.store, read, until).await {
+                    Ok((past, room)) => Ok((past.snapshot, room)),
+                    Err(PastError::Read(error)) => Err(status::from_read_error(&error)),
+                    Err(PastError::NoRoom(refusal)) => Err(no_room(refusal)),
+                };
             }
         };
-        self.store.read(level, until).await.map_err(|error| status::from_read_error(&error))
+        Ok((self.store.read(level, until).await.map_err(|error| status::from_read_error(&error))?, room))
     }
 }
 
@@ -96,9 +106,11 @@ impl v1::store_server::Store for Service {
         if request.key.is_empty() {
             return Err(Status::invalid_argument("key must not be empty"));
         }
-        let snapshot = self.read(request.freshness, KeyRange::one(request.key.clone()), 1, until).await?;
+        let (snapshot, room) = self.read(request.freshness, KeyRange::one(request.key.clone()), 1, until).await?;
         let found = snapshot.get(&request.key).map(entry);
-        Ok(Response::new(v1::GetResponse { revision: snapshot.revision(), entry: found }))
+        let is_long = found.as_ref().is_some_and(|entry| entry.value.len() > UNCOUNTED_BYTES_MAX);
+        let response = Response::new(v1::GetResponse { revision: snapshot.revision(), entry: found });
+        Ok(if is_long { paced(response, room) } else { response })
     }
 
     async fn list(&self, request: Request<v1::ListRequest>) -> Result<Response<Self::ListStream>, Status> {
@@ -108,9 +120,9 @@ impl v1::store_server::Store for Service {
         let left = if request.limit == 0 { u64::MAX } else { request.limit };
         // One more key tells whether there are more.
         let limit = usize::try_from(left).unwrap_or(usize::MAX).saturating_add(1);
-        let snapshot = self.read(request.freshness, keys.clone(), limit, until).await?;
+        let (snapshot, room) = self.read(request.freshness, keys.clone(), limit, until).await?;
         let listing = Listing { snapshot, keys: Some(keys), left, keys_only: request.keys_only };
-        Ok(Response::new(stream::iter(listing).map(Ok).boxed()))
+        Ok(paced(response_body::stream(stream::iter(listing).map(Ok)), room))
     }
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
@@ -124,24 +136,27 @@ impl v1::store_server::Store for Service {
         };
         let after = match request.after {
             Some(after) => after,
-            None => self.read(None, keys.clone(), 0, until).await?.revision(),
+            None => self.read(None, keys.clone(), 0, until).await?.0.revision(),
         };
-        let cursor = self
+        let mut cursor = self
             .store
             .watch(&prefix, after)
             .and_then(|cursor| api_rest::quorum::until_lost(&*self.store, cursor))
             .map_err(|error| status::from_watch_error(&error))?;
+        cursor.limit_disk_reads(Arc::new(self.account.clone()));
         let begin = v1::WatchResponse { events: Vec::new(), progress: after };
-        let watch = Watch { cursor, keys, with_previous: request.with_previous, progress: after, sent: Instant::now() };
-        let changes = stream::try_unfold(watch, |mut watch| async move {
-            let messages = watch.next().await?;
-            Ok::<_, Status>(Some((stream::iter(messages.into_iter().map(Ok)), watch)))
-        });
-        let changes = changes.flat_map(|messages| match messages {
-            Ok(messages) => messages.boxed(),
-            Err(status) => stream::once(async { Err(status) }).boxed(),
-        });
-        Ok(Response::new(stream::once(async { Ok(begin) }).chain(changes).boxed()))
+        let watch = Watch {
+            cursor,
+            keys,
+            with_previous: request.with_previous,
+            progress: after,
+            unsent: VecDeque::new(),
+            reached: after,
+            sent: Instant::now(),
+        };
+        let changes = stream::try_unfold(watch, |mut watch| async move { Ok(Some((watch.next().await?, watch))) });
+        let response = response_body::stream(stream::once(async { Ok(begin) }).chain(changes));
+        Ok(paced(response, self.account.empty(Stage::Selection)))
     }
 
     async fn txn(&self, request: Request<v1::TxnRequest>) -> Result<Response<v1::TxnResponse>, Status> {
@@ -159,8 +174,19 @@ impl v1::store_server::Store for Service {
         if let (None, Some(record)) = (&responses.0, record) {
             responses = self.replay(&txn, record.revision_before, write.until).await?;
         }
-        let responses = responses.0.as_deref().map(Vec::as_slice);
-        Ok(Response::new(txn::Responder { revision, room }.response(&txn, succeeded, responses)))
+        let mut responses = responses.0.as_deref().map(Vec::as_slice);
+        let mut responder = txn::Responder { revision, room };
+        let bytes = responder.bytes(&txn, succeeded, responses.unwrap_or_default());
+        if bytes > UNCOUNTED_BYTES_MAX {
+            // The transaction is applied, so without room only its results are lost.
+            if bytes <= self.account.request_bytes_max()
+                && let Ok(room) = self.account.reserve(Stage::Selection, bytes, write.until).await
+            {
+                return Ok(paced(Response::new(responder.response(&txn, succeeded, responses)), room));
+            }
+            responses = None;
+        }
+        Ok(Response::new(responder.response(&txn, succeeded, responses)))
     }
 
     async fn grant_lease(&self, request: Request<v1::GrantLeaseRequest>) -> Result<Response<v1::Lease>, Status> {
@@ -267,49 +293,47 @@ struct Watch {
     with_previous: bool,
     /// The revision up to which the client has all events.
     progress: u64,
+    /// The events after `progress`, up to `reached`.
+    unsent: VecDeque<Event>,
+    reached: u64,
     sent: Instant,
 }
 
 impl Watch {
     /// Waits for events, or until a progress message is due.
-    async fn next(&mut self) -> Result<Vec<v1::WatchResponse>, Status> {
-        let mut reached = self.progress;
-        loop {
-            let mut batch = tokio::select! {
+    async fn next(&mut self) -> Result<v1::WatchResponse, Status> {
+        while self.unsent.is_empty() {
+            let EventBatch { mut events, progress } = tokio::select! {
                 batch = self.cursor.next(EVENTS_MAX) => batch.map_err(|error| status::from_watch_error(&error))?,
-                () = tokio::time::sleep_until((self.sent + PROGRESS_EVERY).into()), if reached > self.progress => {
-                    EventBatch { events: Vec::new(), progress: reached }
-                }
+                () = tokio::time::sleep_until((self.sent + PROGRESS_EVERY).into()), if self.reached > self.progress => break,
             };
-            reached = batch.progress;
-            batch.events.retain(|event| self.keys.contains(&event.entry.key));
-            if !batch.events.is_empty() || self.sent.elapsed() >= PROGRESS_EVERY {
-                self.sent = Instant::now();
-                return Ok(self.messages(batch));
+            events.retain(|event| self.keys.contains(&event.entry.key));
+            self.unsent = events.into();
+            self.reached = progress;
+            if self.sent.elapsed() >= PROGRESS_EVERY {
+                break;
             }
         }
+        self.sent = Instant::now();
+        Ok(self.message())
     }
 
     /// Progress moves only with the last event of a revision.
-    fn messages(&mut self, batch: EventBatch) -> Vec<v1::WatchResponse> {
-        let mut messages = Vec::new();
-        let mut message = v1::WatchResponse::default();
+    fn message(&mut self) -> v1::WatchResponse {
+        let mut events = Vec::new();
         let mut bytes = 0;
-        for event in batch.events {
-            let sent = self.event(&event);
-            let size = prost::Message::encoded_len(&sent);
-            if bytes + size > MESSAGE_BYTES && !message.events.is_empty() {
-                message.progress = self.progress.max(event.revision - 1);
-                messages.push(std::mem::take(&mut message));
-                bytes = 0;
+        while let Some(event) = self.unsent.front() {
+            let sent = self.event(event);
+            bytes += prost::Message::encoded_len(&sent);
+            if bytes > MESSAGE_BYTES && !events.is_empty() {
+                return v1::WatchResponse { events, progress: self.progress.max(event.revision - 1) };
             }
-            bytes += size;
-            message.events.push(sent);
+            events.push(sent);
+            self.unsent.pop_front();
         }
-        self.progress = batch.progress;
-        message.progress = batch.progress;
-        messages.push(message);
-        messages
+        self.unsent = VecDeque::new();
+        self.progress = self.reached;
+        v1::WatchResponse { events, progress: self.progress }
     }
 
     fn event(&self, event: &Event) -> v1::Event {

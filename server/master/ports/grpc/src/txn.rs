@@ -1,6 +1,7 @@
 //! Converts transactions between gRPC messages and the state's types.
 
 use api_proto::v1;
+use raft_state::store::memory_budget::entry_bytes;
 use raft_state::txn::{Compare, Delete, Op, OpResponse, Operand, Put, RangeRead, Relation, TxnResult};
 use raft_state::{KeyRange, RangeEnd, Txn};
 use tonic::Status;
@@ -119,6 +120,20 @@ pub(super) struct Responder {
 }
 
 impl Responder {
+    /// About the memory of the response, as a message and encoded.
+    pub(super) fn bytes(&self, txn: &Txn, succeeded: bool, responses: &[OpResponse]) -> usize {
+        let ops = if succeeded { &txn.then } else { &txn.otherwise };
+        let bytes = ops.iter().zip(responses).map(|pair| match pair {
+            (Op::Range(read), OpResponse::Range(found)) => {
+                let all: usize = found.entries.iter().map(|entry| entry_bytes(entry) as usize).sum();
+                if read.limit == 0 { all.min(self.room) } else { all }
+            }
+            (Op::Txn(nested), OpResponse::Txn(result)) => self.bytes(nested, result.succeeded, &result.responses),
+            _ => 0,
+        });
+        bytes.sum()
+    }
+
     pub(super) fn response(&mut self, txn: &Txn, succeeded: bool, responses: Option<&[OpResponse]>) -> v1::TxnResponse {
         let ops = if succeeded { &txn.then } else { &txn.otherwise };
         let answered = ops.iter().zip(responses.unwrap_or_default());

@@ -1,0 +1,64 @@
+//! Reads of old versions. They come from disk, so each reader has its own copy.
+
+use std::time::Instant;
+
+use raft_state::store::{BoxFuture, DiskReadLimit, DiskReadPermit, PastRead, PastState, ReadError, Store};
+
+use crate::{Account, NoRoom, Reservation, Stage};
+
+/// What one read from disk takes: a page of 1 MiB and the value that ends it, partly twice while they are decoded.
+const PAGE_BYTES: usize = 4 << 20;
+/// A read that does not fit is repeated with this many times the room. All earlier attempts then cost a seventh of the last.
+const GROWTH: usize = 8;
+
+/// The failure of [`Account::read_past`].
+#[derive(Debug, PartialEq, Eq)]
+pub enum PastError {
+    /// The store's.
+    Read(ReadError),
+    /// There is no room.
+    NoRoom(NoRoom),
+}
+
+impl Account {
+    /// Reads at an old revision, and reserves the versions that are loaded. A read with a [`PastRead::bytes_max`] may be
+    /// cut; any other is complete or refused.
+    ///
+    /// # Errors
+    /// See [`PastError`].
+    pub async fn read_past(
+        &self,
+        store: &dyn Store,
+        read: PastRead,
+        deadline: Instant,
+    ) -> Result<(PastState, Reservation), PastError> {
+        let most = read.bytes_max.min(self.request_bytes_max());
+        let mut bytes_max = most.min(PAGE_BYTES / 4);
+        loop {
+            let room = self.reserve(Stage::Selection, bytes_max + PAGE_BYTES, deadline).await;
+            let mut room = room.map_err(PastError::NoRoom)?;
+            let state = store.read_past(PastRead { bytes_max, ..read.clone() }, deadline).await;
+            let state = state.map_err(PastError::Read)?;
+            if state.cut_after.is_some() && bytes_max < most {
+                bytes_max = most.min(bytes_max * GROWTH);
+            } else if state.cut_after.is_some() && read.bytes_max == usize::MAX {
+                return Err(PastError::NoRoom(NoRoom::TooLarge));
+            } else {
+                room.resize(state.loaded_bytes);
+                return Ok((state, room));
+            }
+        }
+    }
+}
+
+impl DiskReadLimit for Account {
+    fn reserve(&self) -> BoxFuture<'_, Box<dyn DiskReadPermit>> {
+        Box::pin(async { Box::new(self.wait_for(Stage::Selection, PAGE_BYTES).await) as _ })
+    }
+}
+
+impl DiskReadPermit for Reservation {
+    fn keep(&mut self, bytes: usize) {
+        self.resize(bytes);
+    }
+}

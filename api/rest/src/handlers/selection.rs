@@ -1,0 +1,87 @@
+//! Selects the objects of a list, or the initial ones of a watch, within the request's memory.
+
+use std::sync::Arc;
+
+use api_crd::CustomVersion;
+use api_memory::{Account, Reservation, Stage};
+use futures::FutureExt;
+use raft_state::Entry;
+
+use crate::request::{Context, decoded_size};
+use crate::response::items::{self, BATCH_BYTES, Convert, Items};
+use crate::storage::selection_predicate::SelectionPredicate;
+use crate::{Api, Status, custom};
+
+/// The first `wanted` candidates that the filter selects. Selectors see custom objects as they are served.
+///
+/// A conversion that fails does so here, before the response begins. Of more than a batch, the converted objects are not kept.
+pub(super) async fn select<'s, I: Iterator<Item = &'s Arc<Entry>>>(
+    api: &Arc<Api>,
+    context: &Context,
+    candidates: impl Fn() -> I,
+    filter: &SelectionPredicate,
+    wanted: usize,
+    mut room: Reservation,
+) -> Result<Items, Status> {
+    let account = room.account().clone();
+    let collect = || {
+        let mut entries = Vec::new();
+        let mut certain = 0;
+        let mut unconverted_bytes = 0;
+        for entry in candidates() {
+            if context.custom().is_some_and(|version| !custom::is_served_as_stored(version, entry)) {
+                unconverted_bytes += entry.value_len();
+                certain += usize::from(filter.is_empty());
+            } else if filter.selects(context.kind, entry) {
+                certain += 1;
+            } else {
+                continue;
+            }
+            entries.push(entry.clone());
+            if certain == wanted {
+                break;
+            }
+        }
+        entries.shrink_to_fit();
+        let bytes = account.selection_bytes(&entries) + unconverted_bytes.min(BATCH_BYTES);
+        ((entries, unconverted_bytes), bytes)
+    };
+    let (entries, unconverted_bytes) = room.add_made(context.deadline, collect).await?;
+    match context.custom() {
+        Some(version) if unconverted_bytes > 0 => {
+            let keeps_converted = unconverted_bytes <= BATCH_BYTES;
+            let mut selected = Vec::new();
+            let mut rest = &entries[..];
+            while !rest.is_empty() && selected.len() < wanted {
+                let mut batch = items::batch(rest.iter());
+                let _work = account.reserve(Stage::Work, work_bytes(&batch), context.deadline).await?;
+                Box::pin(custom::serve_all(api, version, batch.iter_mut().collect())).await?;
+                let pairs = batch.iter().zip(rest).filter(|(served, _)| filter.selects(context.kind, served));
+                selected.extend(pairs.map(|(served, stored)| if keeps_converted { served } else { stored }).cloned());
+                rest = &rest[batch.len()..];
+            }
+            selected.truncate(wanted);
+            Ok(match keeps_converted {
+                true => Items::served(selected, room),
+                false => Items::stored(selected, room, converter(api.clone(), version.clone(), account)),
+            })
+        }
+        _ => Ok(Items::served(entries, room)),
+    }
+}
+
+fn converter(api: Arc<Api>, version: CustomVersion, account: Account) -> Convert {
+    Arc::new(move |mut batch| {
+        let (api, version, account) = (api.clone(), version.clone(), account.clone());
+        async move {
+            let _work = account.wait_for(Stage::Work, work_bytes(&batch)).await;
+            custom::serve_all(&api, &version, batch.iter_mut().collect()).await?;
+            Ok(batch)
+        }
+        .boxed()
+    })
+}
+
+fn work_bytes(batch: &[Arc<Entry>]) -> usize {
+    batch.iter().map(|entry| decoded_size::of_entry(entry)).sum()
+}

@@ -1,0 +1,88 @@
+//! Responses that are larger than the pool of request memory.
+
+use std::sync::Arc;
+
+use api_memory::Pool;
+use api_proto::etcd::{etcdserverpb as pb, mvccpb};
+use pb::request_op::Request;
+use pb::response_op::Response;
+use server_etcd::Settings;
+use tests_solo::Solo;
+
+use crate::client::TestServer;
+
+const KEYS: u8 = 40;
+const VALUE_BYTES: usize = 300_000;
+
+/// 12 MB of values behind a pool of 8 MiB.
+async fn filled() -> (TestServer, Arc<Solo>) {
+    let pool = Arc::<Pool>::default();
+    pool.resize(8 << 20, false);
+    let store = Solo::new();
+    let server = TestServer::in_pool(pool, store.clone(), None, Settings::default());
+    for number in 0..KEYS {
+        let put = pb::PutRequest {
+            key: vec![b'k', number].into(),
+            value: vec![number; VALUE_BYTES].into(),
+            ..Default::default()
+        };
+        server.call::<pb::PutResponse>("/etcdserverpb.KV/Put", put).await.unwrap();
+    }
+    (server, store)
+}
+
+fn all() -> pb::RangeRequest {
+    pb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
+}
+
+fn delete_all() -> pb::DeleteRangeRequest {
+    pb::DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: true }
+}
+
+fn assert_whole(kvs: &[mvccpb::KeyValue]) {
+    assert_eq!(kvs.len(), usize::from(KEYS));
+    assert!(kvs.iter().zip(0..).all(|(kv, number)| kv.key[1] == number && kv.value == vec![number; VALUE_BYTES]));
+}
+
+#[tokio::test]
+async fn a_long_transaction_and_its_events_arrive_whole() {
+    let (server, _) = filled().await;
+    let mut watch = server.stream("/etcdserverpb.Watch/Watch").await;
+    let create = pb::WatchCreateRequest { key: "k".into(), range_end: "l".into(), prev_kv: true, ..Default::default() };
+    watch.send(pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)) });
+    assert!(watch.next::<pb::WatchResponse>().await.unwrap().created);
+
+    let ops = [Request::RequestRange(all()), Request::RequestDeleteRange(delete_all())];
+    let txn =
+        pb::TxnRequest { success: ops.map(|op| pb::RequestOp { request: Some(op) }).into(), ..Default::default() };
+    let done: pb::TxnResponse = server.responses("/etcdserverpb.KV/Txn", txn).await.next().await.unwrap();
+    let results: Vec<_> = done.responses.into_iter().filter_map(|op| op.response).collect();
+    let [Response::ResponseRange(range), Response::ResponseDeleteRange(delete)] = &results[..] else {
+        panic!("other results")
+    };
+    assert_whole(&range.kvs);
+    assert_whole(&delete.prev_kvs);
+
+    let events = watch.next::<pb::WatchResponse>().await.unwrap().events;
+    assert_whole(&events.into_iter().filter_map(|event| event.prev_kv).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn a_range_of_too_many_old_versions_needs_a_limit() {
+    let (server, store) = filled().await;
+    let delete = pb::DeleteRangeRequest { prev_kv: false, ..delete_all() };
+    let deleted: pb::DeleteRangeResponse = server.call("/etcdserverpb.KV/DeleteRange", delete).await.unwrap();
+    // The latest events stay in memory.
+    for _ in 0..300 {
+        let put = pb::PutRequest { key: "other".into(), ..Default::default() };
+        server.call::<pb::PutResponse>("/etcdserverpb.KV/Put", put).await.unwrap();
+    }
+    (0..2).for_each(|_| store.drop_old());
+
+    let before = pb::RangeRequest { revision: deleted.header.unwrap().revision - 1, ..all() };
+    let refused = server.call::<pb::RangeResponse>("/etcdserverpb.KV/Range", before.clone()).await.unwrap_err();
+    assert!(refused.code == 8 && refused.message.contains("use a lower limit"), "{refused:?}");
+    let mut page = server.responses("/etcdserverpb.KV/Range", pb::RangeRequest { limit: 10, ..before }).await;
+    let page: pb::RangeResponse = page.next().await.unwrap();
+    assert_eq!((page.kvs.len(), page.more, page.count), (10, true, KEYS.into()));
+}

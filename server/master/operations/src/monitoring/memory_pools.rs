@@ -1,0 +1,134 @@
+//! The pools of a master's memory: their sizes, their metric, and the last guard.
+//!
+//! Sizes follow the memory limit. The guard compares the heap with that limit, because the pools count estimates, and a snapshot
+//! that is being installed takes a second copy of the store. Near the limit the cache is dropped, and large requests get less room.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use api_memory::Pool;
+use api_rest::Api;
+use raft_node::Node;
+use raft_state::store::Store;
+use raft_state::store::memory_budget::default_budget;
+use trireme_process::units;
+
+use super::memory_limit::memory_limit_bytes;
+
+/// A limit can change while the master runs, and clients can write a hundred MB in this time.
+const READ_LIMIT_EVERY: Duration = Duration::from_secs(1);
+/// The fastest growth of the heap. The guard looks again before that would reach its threshold.
+const GROWTH_BYTES_PER_MS: u64 = 512 << 10;
+const PAUSE_MIN_MS: u64 = 50;
+/// The pages of the program that a busy master needs beside its heap.
+const CODE_BYTES: u64 = 32 << 20;
+/// Pressure begins and ends at these percentages of the rest. They differ by the size of the cache, so that dropping it does not end
+/// the pressure.
+const PRESSURE_BEGINS_PERCENT: u64 = 85;
+const PRESSURE_ENDS_PERCENT: u64 = 75;
+/// Under pressure the cache keeps this fraction of its size, for the schemas and policies that every request needs.
+const PRESSURE_CACHE_DIVISOR: u64 = 8;
+
+/// The pools of this process.
+#[derive(Clone)]
+pub struct MemoryPools {
+    /// The member, which has the store.
+    pub node: Arc<Node>,
+    /// The pool of requests.
+    pub requests: Arc<Pool>,
+    /// The Kubernetes API, which has the cache of derived data.
+    pub api: Option<Arc<Api>>,
+}
+
+/// One row of the metric.
+pub struct PoolUsage {
+    /// The pool's name in the manual.
+    pub name: &'static str,
+    /// What it holds.
+    pub used_bytes: u64,
+    /// What it may hold.
+    pub capacity_bytes: u64,
+}
+
+impl MemoryPools {
+    /// The name of the metric, whose labels are `pool` and `quantity`.
+    pub const METRIC: &str = "trireme_memory_pool_bytes";
+    /// Its description.
+    pub const HELP: &str = "Used bytes and capacity of each memory pool, and of the whole heap";
+
+    /// Sizes the pools for as long as it runs. It also keeps the limit in the member's metrics, from where the leader gets it.
+    pub async fn guard(self) {
+        let mut limit_read_at: Option<Instant> = None;
+        loop {
+            if limit_read_at.is_none_or(|at| at.elapsed() >= READ_LIMIT_EVERY) {
+                limit_read_at = Some(Instant::now());
+                if let Some(bytes) = memory_limit_bytes() {
+                    self.node.metrics().memory_limit_bytes.store(bytes, Relaxed);
+                }
+            }
+            let mut pause = READ_LIMIT_EVERY;
+            if let Some(heap) = heap_bytes()
+                && self.limit() > 0
+            {
+                self.resize(heap);
+                let free = heap_threshold(self.limit(), false).saturating_sub(heap);
+                pause = pause.min(Duration::from_millis(PAUSE_MIN_MS.max(free / GROWTH_BYTES_PER_MS)));
+            }
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    fn limit(&self) -> u64 {
+        self.node.metrics().memory_limit_bytes.load(Relaxed)
+    }
+
+    fn resize(&self, heap_bytes: u64) {
+        let limit_bytes = self.limit();
+        let was_under_pressure = self.requests.is_under_pressure();
+        let is_under_pressure = heap_bytes > heap_threshold(limit_bytes, was_under_pressure);
+        match (was_under_pressure, is_under_pressure) {
+            (false, true) => {
+                tracing::warn!(heap_bytes, limit_bytes, "memory is nearly used up: limiting large requests")
+            }
+            (true, false) => tracing::info!(heap_bytes, limit_bytes, "memory is free again"),
+            _ => {}
+        }
+        self.requests.resize(request_bytes(limit_bytes) as usize, is_under_pressure);
+        //DERIVED1
+    }
+
+    /// The rows of the metric.
+    pub fn usage(&self) -> [PoolUsage; 4] {
+        let store = self.node.memory_usage();
+        let row = |name, used_bytes, capacity_bytes| PoolUsage { name, used_bytes, capacity_bytes };
+        [
+            row("store", store.map_or(0, |store| store.used_bytes), store.map_or(0, |store| store.budget_bytes)),
+            row("cache", 0, self.cache_bytes()),
+            row("requests", self.requests.used_bytes() as u64, self.requests.capacity_bytes() as u64),
+            row("heap", heap_bytes().unwrap_or(0), heap_threshold(self.limit(), false)),
+        ]
+    }
+
+    /// 10 % of the memory beyond the base, where the store has 40 %.
+    fn cache_bytes(&self) -> u64 {
+        default_budget(self.limit()) / 4 / if self.requests.is_under_pressure() { PRESSURE_CACHE_DIVISOR } else { 1 }
+    }
+}
+
+/// 25 % of the memory beyond the base, where the store has 40 %.
+fn request_bytes(limit_bytes: u64) -> u64 {
+    default_budget(limit_bytes) / 8 * 5
+}
+
+fn heap_threshold(limit_bytes: u64, is_under_pressure: bool) -> u64 {
+    let percent = if is_under_pressure { PRESSURE_ENDS_PERCENT } else { PRESSURE_BEGINS_PERCENT };
+    limit_bytes.saturating_sub(CODE_BYTES) / 100 * percent
+}
+
+/// The resident memory that is not backed by files. Both allocators return what is free within seconds.
+fn heap_bytes() -> Option<u64> {
+    let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
+    let pages = |field: usize| statm.split(' ').nth(field)?.parse::<u64>().ok();
+    Some(pages(1)?.saturating_sub(pages(2)?) * units::page_bytes())
+}
