@@ -19,7 +19,7 @@ const RATIO_MAX: u32 = 40;
 const NEGLIGIBLE: Duration = Duration::from_millis(if cfg!(debug_assertions) { 1000 } else { 150 });
 
 #[derive(Clone, Copy, Debug)]
-enum Items {
+pub(crate) enum Items {
     /// They differ in their names and ports, as valid ones do.
     Distinct,
     /// They are all the same, so each pair of them is a finding or a warning.
@@ -55,7 +55,7 @@ fn numbered(field: &str, value: &Value, number: usize) -> Value {
 }
 
 /// The item that is repeated; `None` for a place that is no list or map.
-fn model(place: &Place, present: &Value) -> Option<Value> {
+pub(crate) fn model(place: &Place, present: &Value) -> Option<Value> {
     let first = present.as_array().and_then(|items| items.first());
     let first = first.or_else(|| {
         present.as_object().filter(|_| !matches!(place.ty, Type::Struct(_) | Type::Either(..)))?.values().next()
@@ -70,7 +70,7 @@ fn model(place: &Place, present: &Value) -> Option<Value> {
     })
 }
 
-fn grown(place: &Place, body: &Value, model: &Value, items: Items, count: usize) -> Value {
+pub(crate) fn grown(place: &Place, body: &Value, model: &Value, items: Items, count: usize) -> Value {
     let item = |number| match items {
         Items::Distinct => numbered("", model, number),
         Items::Equal => model.clone(),

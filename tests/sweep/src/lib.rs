@@ -4,10 +4,13 @@
 //! kube-apiserver does not give too, an answer that takes more than a second, or a cost that grows faster than its input.
 //! Overflows panic in all crates that this reaches (`Cargo.toml`). Times are the thread's processor time, so other programs on the
 //! machine change little.
+//!
+//! The [`memory`] search uses the same seeds on real masters.
 
 mod cluster;
 mod fields;
 mod growth;
+pub mod memory;
 mod node;
 mod places;
 mod report;

@@ -4,12 +4,15 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
-use tests_sweep::{PARTS, Sample};
+use clap::{Parser, Subcommand};
+use tests_sweep::{PARTS, Sample, memory};
 
 /// Wrong, extreme and large values in every field, parameter and header of the API.
 #[derive(Parser)]
+#[command(args_conflicts_with_subcommands = true)]
 struct Args {
+    #[command(subcommand)]
+    search: Option<Search>,
     /// The parts to run; all by default.
     #[arg(value_parser = PARTS)]
     parts: Vec<String>,
@@ -24,8 +27,20 @@ struct Args {
     only: String,
 }
 
+#[derive(Subcommand)]
+enum Search {
+    /// Searches for data and requests that kill a master under a memory limit. Needs root.
+    Memory(memory::Options),
+}
+
 fn main() -> ExitCode {
-    let Args { parts, seed, one_in, only } = Args::parse();
+    let Args { search, parts, seed, one_in, only } = Args::parse();
+    if let Some(Search::Memory(options)) = search {
+        let Err(error) = memory::run(&options) else { return ExitCode::SUCCESS };
+        println!("memory: {error:#}");
+        return ExitCode::FAILURE;
+    }
+
     let (sample, mut is_clean) = (Sample { seed, one_in, only }, true);
     for part in PARTS.into_iter().filter(|part| parts.is_empty() || parts.iter().any(|asked| asked == part)) {
         let report = tests_sweep::run(part, &sample);

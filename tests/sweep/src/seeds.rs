@@ -17,7 +17,7 @@ pub(crate) struct Seed {
     /// Whether no earlier seed has this collection and subresource.
     pub(crate) is_first: bool,
     /// The CustomResourceDefinition of a custom object.
-    definition: Value,
+    pub(crate) definition: Value,
     pub(crate) collection: String,
     object: Value,
     /// The method and the path of a body that is sent to the stored object. Without them the body is the object.

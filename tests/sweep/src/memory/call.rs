@@ -1,0 +1,176 @@
+//! A call of any of the three APIs, and the rules for its response. Responses are counted, not decoded, which keeps clients cheap.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use axum::body::Bytes;
+use http::{HeaderMap, Method, StatusCode};
+use http_body_util::BodyExt;
+use tests_e2e::Client;
+use tokio::time::{sleep, timeout};
+use tonic::Code;
+
+use super::wait::HANG_LIMIT;
+use crate::cluster::JSON;
+
+pub(super) const GRPC: &str = "application/grpc";
+pub(super) const MERGE_PATCH: &str = "application/merge-patch+json";
+/// A client keeps this much of a response: more than the largest object. A stalling client stops reading here.
+const KEPT_BYTES: usize = 2 << 20;
+/// How long a stalling client or a watcher stays, so that the calls of all clients overlap.
+const HOLD_TIME: Duration = Duration::from_secs(1);
+
+#[derive(Clone)]
+pub(super) struct Call {
+    /// The name in reports.
+    pub(super) verb: String,
+    pub(super) method: Method,
+    pub(super) path: String,
+    pub(super) content_type: &'static str,
+    pub(super) accept: &'static str,
+    pub(super) body: Bytes,
+    pub(super) reading: Reading,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reading {
+    Whole,
+    /// The client stops reading a long response, and then hangs up.
+    Stalling,
+    /// The response has no end, so the client hangs up.
+    Watching,
+}
+
+/// The acceptable outcomes of a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Outcome {
+    Served,
+    /// The store is at its budget.
+    Full,
+    /// The master has no room for the request at the moment.
+    Throttled,
+    /// A timeout, an election or a restart.
+    Unavailable,
+    Conflict,
+    /// Refused for its content.
+    Rejected,
+}
+
+pub(super) struct Response {
+    pub(super) outcome: Outcome,
+    /// The beginning of the body, or the message of a gRPC status.
+    pub(super) body: Vec<u8>,
+}
+
+impl Response {
+    pub(super) fn empty(outcome: Outcome) -> Self {
+        Self { outcome, body: Vec::new() }
+    }
+
+    pub(super) fn text(&self) -> std::borrow::Cow<'_, str> {
+        String::from_utf8_lossy(&self.body)
+    }
+}
+
+impl Call {
+    pub(super) fn rest(verb: &str, method: Method, path: impl Into<String>, body: impl Into<Bytes>) -> Self {
+        let content_type = if method == Method::PATCH { MERGE_PATCH } else { JSON };
+        let verb = format!("REST {verb}");
+        Self { verb, method, path: path.into(), content_type, accept: JSON, body: body.into(), reading: Reading::Whole }
+    }
+
+    pub(super) fn get(verb: &str, path: impl Into<String>) -> Self {
+        Self::rest(verb, Method::GET, path, "")
+    }
+
+    pub(super) fn is_for_etcd(&self) -> bool {
+        self.content_type == GRPC && !self.path.starts_with("/trireme.")
+    }
+
+    pub(super) fn is_for_tenants(&self) -> bool {
+        self.content_type != GRPC || self.path.starts_with("/trireme.v1.Objects/")
+    }
+
+    /// An error is a finding.
+    pub(super) async fn send(&self, client: Client) -> Result<Response> {
+        if self.reading == Reading::Watching {
+            return timeout(HOLD_TIME, self.exchange(client)).await.unwrap_or(Ok(Response::empty(Outcome::Served)));
+        }
+        timeout(HANG_LIMIT, self.exchange(client)).await.context("the response hangs")?
+    }
+
+    async fn exchange(&self, client: Client) -> Result<Response> {
+        let client = client.accepting(self.accept);
+        let Ok(response) = client.open(self.method.clone(), &self.path, self.content_type, self.body.clone()).await
+        else {
+            return Ok(Response::empty(Outcome::Unavailable));
+        };
+
+        let (mut head, mut frames) = response.into_parts();
+        let mut body = Vec::new();
+        while let Some(frame) = frames.frame().await {
+            if frame.is_err() && self.reading == Reading::Watching {
+                return Ok(Response::empty(Outcome::Unavailable));
+            }
+            match frame.context("the response broke off while its client was reading")?.into_data() {
+                Ok(data) if body.len() < KEPT_BYTES => body.extend_from_slice(&data),
+                Ok(_) if self.reading == Reading::Stalling => {
+                    sleep(HOLD_TIME).await;
+                    return Ok(Response::empty(Outcome::Served));
+                }
+                Ok(_) => {}
+                Err(frame) => head.headers.extend(frame.into_trailers().unwrap_or_default()),
+            }
+        }
+        if self.content_type == GRPC {
+            self.judge_grpc(&head.headers, body)
+        } else {
+            judge_rest(head.status, &head.headers, body)
+        }
+    }
+
+    fn judge_grpc(&self, metadata: &HeaderMap, body: Vec<u8>) -> Result<Response> {
+        let field = |name| metadata.get(name).and_then(|value| value.to_str().ok());
+        let code = field("grpc-status").context("the response has no gRPC status")?;
+        let message = field("grpc-message").unwrap_or_default().replace("%20", " ");
+        let outcome = match Code::from_bytes(code.as_bytes()) {
+            Code::Ok => return Ok(Response { outcome: Outcome::Served, body }),
+            code if message.is_empty() => bail!("{code:?} without a message"),
+            code @ (Code::Internal | Code::DataLoss) => bail!("{code:?}: {message}"),
+            Code::ResourceExhausted if !body.is_empty() && self.reading != Reading::Watching => {
+                bail!("refused after the response had begun: {message}")
+            }
+            // The protocols tell a full store from a busy master only by the message.
+            Code::ResourceExhausted if message.contains("space exceeded") || message.contains("budget") => {
+                Outcome::Full
+            }
+            Code::ResourceExhausted => Outcome::Throttled,
+            Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => Outcome::Unavailable,
+            Code::AlreadyExists | Code::Aborted => Outcome::Conflict,
+            _ => Outcome::Rejected,
+        };
+        Ok(Response { outcome, body: message.into_bytes() })
+    }
+}
+
+fn judge_rest(status: StatusCode, headers: &HeaderMap, body: Vec<u8>) -> Result<Response> {
+    if status.is_success() {
+        return Ok(Response { outcome: Outcome::Served, body });
+    }
+    let message = String::from_utf8_lossy(&body);
+    ensure!(!message.is_empty(), "{status} without a message");
+    let outcome = match status.as_u16() {
+        429 if !headers.contains_key(http::header::RETRY_AFTER) => {
+            bail!("{status} without Retry-After: {message:.300}")
+        }
+        429 => Outcome::Throttled,
+        507 => Outcome::Full,
+        503 | 504 => Outcome::Unavailable,
+        409 => Outcome::Conflict,
+        400..500 => Outcome::Rejected,
+        // As in kube-apiserver, when Services have used up their addresses or ports.
+        500 if message.contains("range is full") => Outcome::Rejected,
+        _ => bail!("{status}: {message:.300}"),
+    };
+    Ok(Response { outcome, body })
+}
