@@ -447,7 +447,11 @@ nightly_sim() {
   done
 }
 
-nightly_sweep() { attempt ./x sweep --seed "$seed"; }
+nightly_sweep() {
+  attempt ./x sweep --seed "$seed"
+  attempt ./x sweep memory --seed "$seed" --minutes 30
+  attempt ./x sweep memory --seed "$seed" --minutes 30 --memory-mib 1024
+}
 
 nightly_chaos() {
   attempt ./x chaos --seed "$seed" --minutes 40
@@ -611,7 +615,11 @@ cmd_sim() { ## sim [--shipped [--script NAME]] SEED | --seeds N | --seconds S [-
   "$target/debug/sim" "$@"
 }
 
-cmd_sweep() { ## sweep [fields|requests|growth] [--seed S] [--one-in N] [--only TEXT]: wrong, extreme and large values in every field, parameter and header
+cmd_sweep() { ## sweep [fields|requests|growth] [--seed S] [--one-in N] [--only TEXT] | sweep memory [--seed S] [--memory-mib N] [--minutes M]: wrong, extreme and large values in every field, parameter and header; or a search for what kills a master under a memory limit, which needs root
+  if [ "${1:-}" = memory ]; then
+    ensure_packages ip:iproute2
+    [[ " $* " = *' --binary'* ]] || choose_binary
+  fi
   compile --release -p tests-sweep --bin sweep
   "$target/release/sweep" "$@"
 }
