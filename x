@@ -385,6 +385,8 @@ test_all() {
   cat "$results/output"
   cat "$results/idle" >>"$TRIREME_TEST_RESULTS"
 
+  # Large objects fill the store soonest, and controllers add to these.
+  step "a round of the memory search" "$target/debug/sweep" memory --seed 1 --kind Deployment --shape padded --bytes 120000
   # Last and alone: its masters fill two cores.
   step "half a minute of faults on three masters, and half a minute on five" "$target/debug/chaos" --sample --minutes 1 --seed 1
   tests/suite/suite.py report
