@@ -24,7 +24,8 @@ pub fn assert_within(took: Duration, limit: Duration) {
 pub async fn start_steady() -> Cluster {
     let mut cluster = Cluster::new(3);
     if !are_checked() {
-        cluster.timings = vec![Timing { election: Some(PATIENT_ELECTION), ..Timing::default() }; 3];
+        // Also for a fourth member that joins.
+        cluster.timings = vec![Timing { election: Some(PATIENT_ELECTION), ..Timing::default() }; 4];
     }
     cluster.start_all().await;
     cluster

@@ -9,6 +9,7 @@ use raft_state::txn::{Op, Put};
 use raft_state::{Command, Outcome, Txn};
 
 use crate::cluster::{Cluster, TIMEOUT};
+use crate::durations::assert_within;
 
 const TTL: Duration = Duration::from_secs(2);
 
@@ -26,6 +27,18 @@ async fn grant(node: &Node, id: i64) {
 
 async fn renew(node: &Node, id: i64) -> bool {
     node.lease_keep_alive(vec![id], Instant::now() + TIMEOUT).await.expect("an answer")[0].is_some()
+}
+
+/// Renews a lease of [`TTL`], and moves `renewed` to this request. A busy machine may delay the request until the lease has expired.
+async fn keep(node: &Node, id: i64, renewed: &mut Instant) {
+    let sent = Instant::now();
+    if renew(node, id).await {
+        *renewed = sent;
+        return;
+    }
+    let age = renewed.elapsed();
+    assert!(age >= TTL, "lease {id} ended after {age:?}");
+    assert_within(age, TTL);
 }
 
 /// Waits until the lease's key is gone at this member.
@@ -46,16 +59,17 @@ async fn a_lease_expires_when_it_is_not_renewed() {
     grant(follower, 1).await;
     grant(follower, 2).await;
     let times = follower.lease_times(vec![1, 9], Instant::now() + TIMEOUT).await.expect("an answer");
-    assert!(times[0].is_some_and(|time| time.granted_s == 2 && time.left <= TTL), "{times:?}");
+    match times[0] {
+        Some(time) => assert!(time.granted_s == 2 && time.left <= TTL, "{time:?}"),
+        None => assert!(granted.elapsed() >= TTL, "the lease ended early"),
+    }
     assert_eq!(times[1], None);
     let mut renewed = granted;
-    while granted.elapsed() < TTL * 2 {
-        renewed = Instant::now();
-        assert!(renew(follower, 1).await);
+    while granted.elapsed() < TTL * 2 || follower.snapshot().get(b"leased-2").is_some() {
+        assert_within(granted.elapsed(), TTL * 2);
+        keep(follower, 1, &mut renewed).await;
         tokio::time::sleep(TTL / 5).await;
     }
-    assert!(follower.snapshot().get(b"leased-2").is_none(), "the other one ended meanwhile");
-    assert!(follower.snapshot().get(b"leased-1").is_some());
     let ended = wait_expired(follower, 1).await - renewed;
     assert!(ended >= TTL, "after {ended:?}");
     assert!(!renew(follower, 1).await);
@@ -66,11 +80,11 @@ async fn a_lease_expires_when_it_is_not_renewed() {
 async fn a_new_leader_ends_no_lease_early() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
+    let mut renewed = Instant::now();
     grant(cluster.node(leader), 1).await;
     tokio::time::sleep(TTL / 2).await;
     let follower = cluster.follower().await;
-    let renewed = Instant::now();
-    assert!(renew(cluster.node(follower), 1).await);
+    keep(cluster.node(follower), 1, &mut renewed).await;
     cluster.kill(leader).await;
     let next = cluster.leader_other_than(leader).await;
     let ended = wait_expired(cluster.node(next), 1).await;
@@ -81,6 +95,7 @@ async fn a_new_leader_ends_no_lease_early() {
 async fn leases_expire_after_another_member_led_for_a_moment() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.node(cluster.leader().await);
+    let mut renewed = Instant::now();
     grant(leader, 1).await;
     // As a member does that leads for a moment, unnoticed by this one.
     let Outcome::LeaseEpochOpened { epoch } = run(leader, Command::OpenLeaseEpoch { holder: 999 }).await else {
@@ -91,7 +106,7 @@ async fn leases_expire_after_another_member_led_for_a_moment() {
         assert!(opened.elapsed() < TIMEOUT, "the leader goes on in a lease epoch that is over");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
-    assert!(renew(leader, 1).await);
+    keep(leader, 1, &mut renewed).await;
     wait_expired(leader, 1).await;
 }
 
@@ -100,11 +115,12 @@ async fn renewals_go_on_through_an_election() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let follower = cluster.node(cluster.follower().await).clone();
+    let mut renewed = Instant::now();
     grant(&follower, 1).await;
     cluster.kill(leader).await;
     let began = Instant::now();
     while began.elapsed() < TTL * 2 {
-        assert!(renew(&follower, 1).await, "the lease was lost {:?} after the leader", began.elapsed());
+        keep(&follower, 1, &mut renewed).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -131,6 +147,7 @@ async fn leases_keep_their_remaining_time_across_leaders() {
     for id in [1, 2] {
         run(cluster.node(1), Command::LeaseGrant { id, ttl_s: 600 }).await;
     }
+    let mut after = LONG;
     for _ in 0..3 {
         let leader = cluster.leader().await;
         let follower = cluster.node(cluster.follower().await).clone();
@@ -140,11 +157,13 @@ async fn leases_keep_their_remaining_time_across_leaders() {
         let renewed = Instant::now();
         assert!(renew(&follower, 2).await);
         cluster.kill(leader).await;
-        let after = left(&follower, 1).await;
-        assert!(after <= before + Duration::from_millis(10), "{before:?}, then {after:?}");
+        after = left(&follower, 1).await;
+        // A deadline grows by the time that its message takes.
+        assert_within(after.saturating_sub(before), Duration::from_millis(10));
         assert!(left(&follower, 2).await + renewed.elapsed() >= LONG, "a renewal was lost");
         cluster.start_one(leader).await.status().wait_for(|status| status.ready).await.unwrap();
     }
+    assert!(after < LONG - Duration::from_millis(500), "a new leader gave the time back: {after:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -9,6 +9,7 @@ use raft_node::{AdminError, Node, REVISION_BUMP, Timing, inspect, recover};
 use raft_state::store::{Member, MemberKind, ReadLevel, Store, StoreStatus};
 
 use crate::cluster::{Cluster, TIMEOUT, create, key, sees};
+use crate::durations::start_steady;
 
 fn deadline() -> Instant {
     Instant::now() + TIMEOUT
@@ -181,7 +182,7 @@ async fn emptied_first_member_rejoins_those_that_call_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_member_notices_and_disturbs_nobody() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = start_steady().await;
     cluster.join(MemberKind::Master).await;
     let gone = cluster.follower().await;
     let asked = (1..=3).find(|id| *id != gone).expect("another");
@@ -322,7 +323,7 @@ async fn an_id_is_reserved_for_the_member_with_its_address() {
 /// A follower with another address is reached once the membership has it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_is_reached_at_a_new_address_in_the_membership() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = start_steady().await;
     let leader = cluster.leader().await;
     let mover = cluster.follower().await;
     let node = cluster.node(leader).clone();
