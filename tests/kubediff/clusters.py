@@ -1,5 +1,6 @@
 """Throwaway control planes without nodes, stock and Trireme, in a network namespace that has only loopback."""
 
+import importlib
 import json
 import os
 import secrets
@@ -11,6 +12,9 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "suite"))
+kube_apiserver = importlib.import_module("kube_apiserver")
 
 TARGET = Path(__file__).resolve().parents[2] / "target"
 TRIREME = os.environ.get("TRIREME_BIN") or str(TARGET / "debug/trireme")
@@ -86,22 +90,12 @@ class Stock:
         urls = [f"--listen-client-urls={etcd}", f"--advertise-client-urls={etcd}", "--listen-peer-urls=http://127.0.0.1:12380"]
         self._start("etcd", "--data-dir=etcd", "--unsafe-no-fsync", *urls)
         server = self._start(
-            "kube-apiserver",
+            *kube_apiserver.command("kube-apiserver", self._directory, etcd, ("203.0.113.1", 16443)),
             *self._gates,
             *(["--runtime-config=resource.k8s.io/v1alpha3=true"] if self.is_older else []),  # For DRADeviceTaints.
-            f"--etcd-servers={etcd}",
             "--bind-address=127.0.0.1",
-            "--advertise-address=203.0.113.1",
-            "--secure-port=16443",
             "--cert-dir=certs",
             "--token-auth-file=tokens.csv",
-            "--authorization-mode=Node,RBAC",
-            "--enable-admission-plugins=NodeRestriction",
-            "--allow-privileged",
-            "--service-account-key-file=ca.key",
-            "--service-account-signing-key-file=ca.key",
-            "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
-            "--service-cluster-ip-range=10.96.0.0/16",
         )
         deadline = time.monotonic() + START_LIMIT_S
         probe = ["kubectl", "--kubeconfig", self.kubeconfig, "get", "--raw", "/readyz"]

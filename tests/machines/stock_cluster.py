@@ -1,15 +1,20 @@
 """Stock Kubernetes on the machines of cluster.py, with its default times. Only the certificates are made by Trireme."""
 
+import importlib
 import json
 import os
+import sys
 from collections.abc import Iterable
 from pathlib import Path
 
 import images
-from cluster import FRONT_DOOR, LAN, NODES, Cluster, wait_for
+from cluster import FRONT_DOOR, NODES, Cluster, wait_for
 from kubeadm_machines import KUBE_PROXY, cni_plugins, pod_network
 from packages import cached, unpack
 from stock_kubelet import RUNTIME_SOCKET, kubelet_flags
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "suite"))
+kube_apiserver = importlib.import_module("kube_apiserver")
 
 SUBNETS = {node: f"10.244.{index}.0/24" for index, node in enumerate(NODES)}
 # What runs on a node besides the kubelet. The kubelet has the node's name, as an agent has.
@@ -43,14 +48,10 @@ class StockCluster(Cluster):
     def start_masters(self, binary: Path, numbers: Iterable[int], flags: Iterable[str]) -> list[str]:
         self.issue_certificates(binary, numbers)
         at, tls = self.folder, self.folder / "m1/tls"
-        self.shell("lan", f"openssl genrsa -out {tls}/tokens.key 2048")
         self.define("etcd", "lan", program("etcd"), f"--data-dir={at}/m1/data")
-        self.define("kube-apiserver", "lan", program("kube-apiserver"), "--etcd-servers=http://127.0.0.1:2379", *flags,
-                    f"--advertise-address={LAN}", f"--secure-port={FRONT_DOOR[1]}", "--service-cluster-ip-range=10.96.0.0/16",
-                    f"--tls-cert-file={tls}/apiserver.crt", f"--tls-private-key-file={tls}/apiserver.key",
-                    f"--client-ca-file={at}/trust/ca.crt", "--authorization-mode=Node,RBAC",
-                    f"--service-account-key-file={tls}/tokens.key", f"--service-account-signing-key-file={tls}/tokens.key",
-                    "--service-account-issuer=https://kubernetes.default.svc")
+        command = kube_apiserver.command(program("kube-apiserver"), tls, "http://127.0.0.1:2379", FRONT_DOOR)
+        self.define("kube-apiserver", "lan", *command, *flags, f"--client-ca-file={at}/trust/ca.crt",
+                    f"--tls-cert-file={tls}/apiserver.crt", f"--tls-private-key-file={tls}/apiserver.key")
         wait_for("kube-apiserver", lambda: self.shell("lan", "kubectl get --raw=/readyz || true") == "ok", pause=2)
         for name in ("kube-controller-manager", "kube-scheduler"):
             self.define(name, "lan", program(name), f"--kubeconfig={at}/admin/kubeconfig", "--leader-elect=false")

@@ -49,7 +49,7 @@ enum Benchmark {
     Schedule(cluster::schedule::Args),
     /// A million keys, 100,000 watches, 100,000 leases: how large the store may be.
     Scale(scale::Args),
-    /// The store through etcd's API: puts, gets, watches, leases, a mixed load; compared with etcd by the same client.
+    /// The store through etcd's API: puts, gets, watches, leases, a mixed load; compared with another build.
     Store(store::Args),
 }
 

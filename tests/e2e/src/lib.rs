@@ -8,8 +8,10 @@ pub mod docker;
 pub mod etcd;
 pub mod go;
 pub mod golden;
+pub mod kube_apiserver;
 pub mod pages;
 pub mod ports;
+pub mod process;
 
 pub use client::{Client, Reply};
 pub use cluster::Cluster;

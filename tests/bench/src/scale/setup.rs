@@ -41,7 +41,6 @@ pub(super) async fn measured_store(cluster: &Cluster) -> Result<MeasuredStore> {
         addresses: (0..3).map(|index| cluster.etcd(index)).collect(),
         pids: MEMBERS.iter().map(|name| cluster.pid(name)).collect::<Result<_>>()?,
         credentials: None,
-        certificates: None,
     };
     store.wait_for_leader().await
 }

@@ -1,7 +1,6 @@
-//! The store that is measured: three members of Trireme or etcd.
+//! The store that is measured: three members of Trireme.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -20,8 +19,6 @@ pub struct MeasuredStore {
     pub pids: Vec<i32>,
     /// The credentials for TLS.
     pub credentials: Option<Credentials>,
-    /// The folder for TLS with ca.crt, admin.crt and admin.key, for clients that read files.
-    pub certificates: Option<PathBuf>,
 }
 
 /// The members that get a load.

@@ -1,5 +1,6 @@
-//! `./x bench store`: three members each of Trireme and etcd on loopback, fsync on, through etcd's API, with a small client
-//! of our own and with etcd's tool.
+//! `./x bench store`: the processor time of each kind of call to etcd's API, on three members, to compare two builds.
+//!
+//! It is also the load of profile-guided optimization. `./x bench figures store` has the comparison with etcd.
 
 pub mod client;
 mod floor;
@@ -7,7 +8,6 @@ mod load;
 pub mod measured_store;
 mod streams;
 mod table;
-mod tool;
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,7 +18,6 @@ use bytes::Bytes;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
 use tests_e2e::Cluster;
-use tests_e2e::etcd::{self, Etcd};
 
 use client::{Client, framed};
 use measured_store::{MeasuredStore, Members};
@@ -35,30 +34,18 @@ const ONE_CLIENT: &str = "put, 1 on 1";
 pub async fn run(args: Args) -> Result<()> {
     let scheme = if args.tls { "https" } else { "http" };
     println!(
-        "three members each, fsync on, {scheme}, {} s a load; latencies in ms, processor time of all members; the client is our own small one where no other is named",
+        "three members each, fsync on, {scheme}, {} s a load; latencies in ms, processor time of all members",
         args.seconds
     );
     println!("{:<44}{:>10}{:>9}{:>9}{:>9}{:>10}", "", "per s", "p50", "p99", "CPU µs", "switches");
     if ONE_CLIENT.contains(&args.only) {
         table::print_row("floor", ONE_CLIENT, floor::measure(Duration::from_secs_f64(args.seconds))?);
     }
-    let (cluster, ours) = trireme("trireme", &tests_e2e::cluster::binary(), scheme, &args)?;
+    let (_cluster, ours) = trireme("trireme", &tests_e2e::cluster::binary(), scheme, &args)?;
     let release = args.release.as_ref().map(|binary| trireme("release", binary, scheme, &args)).transpose()?;
     let (_release_cluster, release) = release.unzip();
-    let binary = etcd::binary("etcd").filter(|_| !args.alone);
-    let peer = binary.map(|binary| Etcd::start(&binary, args.tls.then(|| cluster.dir()))).transpose()?;
-    let theirs = peer.as_ref().map(|peer| MeasuredStore {
-        name: "etcd",
-        addresses: peer.addresses(),
-        pids: peer.pids(),
-        credentials: ours.credentials.clone(),
-        certificates: ours.certificates.clone(),
-    });
-    if theirs.is_none() {
-        println!("no etcd found (TRIREME_PEERS names no folder with it): no comparison");
-    }
     let mut stores = Vec::new();
-    for store in [Some(ours), release, theirs].into_iter().flatten() {
+    for store in [Some(ours), release].into_iter().flatten() {
         let store = store.wait_for_leader().await?;
         fill(&store).await?;
         stores.push(store);
@@ -66,6 +53,9 @@ pub async fn run(args: Args) -> Result<()> {
     let mut table = Table { stores: &stores, args: &args, rows: Vec::new() };
     measure(&mut table).await?;
     table.print_ratios();
+    if !args.alone {
+        println!("to compare with etcd, run ./x bench figures store");
+    }
     Ok(())
 }
 
@@ -77,7 +67,6 @@ fn trireme(name: &'static str, binary: &Path, scheme: &str, args: &Args) -> Resu
         addresses: (0..3).map(|index| cluster.etcd(index)).collect(),
         pids: ["m1", "m2", "m3"].iter().map(|name| cluster.pid(name)).collect::<Result<_>>()?,
         credentials: args.tls.then(|| cluster.credentials().clone()),
-        certificates: args.tls.then(|| cluster.dir().to_owned()),
     };
     Ok((cluster, store))
 }
@@ -159,12 +148,6 @@ async fn measure(table: &mut Table<'_>) -> Result<()> {
     let load = streams::load(1, table.args.seconds);
     table.add("watch events, 1000 on 100 streams", async |store| streams::watches(store, load).await).await?;
     table.add("renewals, 2000 on 100 streams", async |store| streams::renewals(store, load).await).await?;
-    match etcd::binary("benchmark") {
-        Some(binary) => tool::rows(&binary, table).await?,
-        None => {
-            println!("etcd's benchmark tool was not found (TRIREME_PEERS names no folder with it): no rows with it")
-        }
-    }
     Ok(())
 }
 

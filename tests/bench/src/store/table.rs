@@ -12,8 +12,6 @@ use super::measured_store::{MeasuredStore, Members};
 use super::streams;
 
 /// Options.
-///
-/// Rows are of our own small client ([`super::client`]) unless they name etcd's tool.
 #[derive(clap::Args)]
 pub struct Args {
     /// Seconds that each load counts.
@@ -25,7 +23,7 @@ pub struct Args {
     /// TLS with client certificates on both sides; without, plain text on both.
     #[arg(long)]
     pub(super) tls: bool,
-    /// Leave etcd out.
+    /// Do not mention the comparison with etcd.
     #[arg(long)]
     pub(super) alone: bool,
     /// Also measure this binary of an earlier release.

@@ -24,7 +24,7 @@ async fn check(scripts: &[&str], etcd_members: usize) {
     match etcd::binary("etcd") {
         None => tests_skip::skip("etcd 3.7 is not installed, so its recorded output is not checked"),
         Some(binary) => {
-            let peer = Etcd::start(&binary, None).expect("etcd");
+            let peer = Etcd::start(&binary).expect("etcd");
             peer.wait_until_healthy().await.expect("etcd");
             let environment = vec![endpoints(&peer.addresses()[..etcd_members], "http")];
             let client = Etcdctl { name: "etcd", binary: etcdctl.clone(), environment };
@@ -79,7 +79,7 @@ async fn etcdctl_3_4_prints_the_same_as_with_etcd() {
     let Some(binary) = etcd::required("etcd") else { return };
     let etcdctl = folder.path().join("etcdctl");
     let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("../golden/etcd");
-    let peer = Etcd::start(&binary, None).expect("etcd");
+    let peer = Etcd::start(&binary).expect("etcd");
     peer.wait_until_healthy().await.expect("etcd");
     let store = Cluster::store(3, "http").expect("a store");
     let addresses: Vec<_> = (0..3).map(|index| store.etcd(index)).collect();

@@ -3,86 +3,21 @@
 mod import;
 
 use std::net::SocketAddr;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tests_e2e::client::Credentials;
+use tests_e2e::kube_apiserver::KubeApiserver;
 use tests_e2e::ports::Ports;
+use tests_e2e::process::Process;
 use tests_e2e::{Client, Cluster, etcd};
 
-const TOKEN: &str = "e2e-administrator";
-/// A kube-apiserver becomes ready within some 20 s, and 60 s on a busy machine.
+/// It only ends a test that hangs.
 const TIMEOUT: Duration = Duration::from_secs(120);
-
-/// A process that is killed when this is dropped.
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// Starts a kube-apiserver on a store, with its files in `dir`; its address.
-fn start(binary: &Path, store: &Cluster, dir: &Path) -> (Process, SocketAddr) {
-    let key = dir.join("sa.key");
-    run(Command::new("openssl").args(["genrsa", "-out"]).arg(&key).arg("2048"));
-    let urls: Vec<String> = (0..store.masters()).map(|index| format!("http://{}", store.etcd(index))).collect();
-    // Within the ports of the store's cluster, which uses only some.
-    let address = SocketAddr::from(([127, 0, 0, 1], store.front().port() + 10));
-    let flags = [
-        format!("--etcd-servers={}", urls.join(",")),
-        format!("--service-account-key-file={}", key.display()),
-        format!("--service-account-signing-key-file={}", key.display()),
-    ];
-    (start_with(binary, address, dir, &flags), address)
-}
 
 fn run(command: &mut Command) {
     let output = command.output().expect("a program");
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-}
-
-fn start_with(binary: &Path, address: SocketAddr, dir: &Path, flags: &[String]) -> Process {
-    std::fs::write(dir.join("tokens"), format!("{TOKEN},admin,admin,system:masters\n")).unwrap();
-    let log = std::fs::File::create(dir.join("log")).unwrap();
-    let child = Command::new(binary)
-        .args(flags)
-        .arg("--bind-address=127.0.0.1")
-        .arg(format!("--secure-port={}", address.port()))
-        .arg("--endpoint-reconciler-type=none")
-        .arg("--service-cluster-ip-range=10.96.0.0/16")
-        .arg("--service-account-issuer=https://kubernetes.default.svc.cluster.local")
-        .arg("--authorization-mode=RBAC")
-        .arg(format!("--token-auth-file={}", dir.join("tokens").display()))
-        .arg(format!("--cert-dir={}", dir.join("certs").display()))
-        .stdin(Stdio::null())
-        .stdout(log.try_clone().unwrap())
-        .stderr(log)
-        .spawn()
-        .expect("kube-apiserver");
-    Process(child)
-}
-
-async fn wait_until_ready(address: SocketAddr, dir: &Path) -> Client {
-    let begun = Instant::now();
-    loop {
-        if let Ok(client) = Client::connect(address, &Credentials::insecure()).await {
-            let client = client.with_bearer(TOKEN);
-            if client.get("/readyz").await.is_ok_and(|reply| reply.status.is_success()) {
-                return client;
-            }
-        }
-        if begun.elapsed() > TIMEOUT {
-            let log = std::fs::read_to_string(dir.join("log")).unwrap_or_default();
-            let tail: Vec<&str> = log.lines().rev().take(20).collect();
-            panic!("kube-apiserver is not ready:\n{}", tail.into_iter().rev().collect::<Vec<_>>().join("\n"));
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
 }
 
 fn config_map(name: &str) -> Value {
@@ -93,9 +28,8 @@ fn config_map(name: &str) -> Value {
 async fn kube_apiserver_works_through_a_failover_of_its_store() {
     let Some(binary) = etcd::required("kube-apiserver") else { return };
     let store = Cluster::store(3, "http").expect("a store");
-    let dir = tempfile::tempdir().unwrap();
-    let (_process, address) = start(&binary, &store, dir.path());
-    let client = wait_until_ready(address, dir.path()).await;
+    let server = KubeApiserver::start(&binary, &[0, 1, 2].map(|index| store.etcd(index)), &[]).await.unwrap();
+    let client = server.client().await.unwrap();
     let maps = "/api/v1/namespaces/default/configmaps";
     let begun = Instant::now();
     while !client.get("/api/v1/namespaces/default").await.unwrap().status.is_success() {
@@ -251,16 +185,15 @@ async fn kube_apiserver_goes_on_from_an_export() {
     let etcdutl = etcd::binaries("etcdutl").next().unwrap_or(etcdctl);
     run(Command::new(etcdutl).args(["snapshot", "restore", &at("out/etcd.snapshot")]).args(&member));
     let urls = ["--listen-peer-urls", &peers, "--listen-client-urls", &clients, "--advertise-client-urls", &clients];
-    let _etcd = Process(Command::new(etcd_binary).args(&member).args(urls).stderr(Stdio::null()).spawn().unwrap());
-    let address = SocketAddr::from(([127, 0, 0, 1], ports.base()));
+    let _etcd = Process::start(Command::new(etcd_binary).args(&member).args(urls), &dir.path().join("log")).unwrap();
+    let store = SocketAddr::from(([127, 0, 0, 1], ports.base() + 1));
     let flags = [
-        format!("--etcd-servers={clients}"),
         format!("--service-account-key-file={}", at("out/pki/sa.pub")),
         format!("--service-account-signing-key-file={}", at("out/pki/sa.key")),
         format!("--encryption-provider-config={}", at("out/encryption.yaml")),
     ];
-    let _server = start_with(&binary, address, dir.path(), &flags);
-    let stock = wait_until_ready(address, dir.path()).await;
+    let server = KubeApiserver::start(&binary, &[store], &flags.each_ref().map(String::as_str)).await.unwrap();
+    let stock = server.client().await.unwrap();
     for ((collection, object), (expected, earlier)) in objects.iter().zip(before) {
         let (found, revision) = read(&stock, collection, object).await;
         assert_eq!(found, expected, "{collection}");
