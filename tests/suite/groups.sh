@@ -3,7 +3,7 @@
 # It appends their names to the file TRIREME_TEST_LIST.
 #
 #   quick    ./x test --quick, and ./x test
-#   first    ./x test: clusters and sweeps that need no root, and no program but kubectl
+#   first    ./x test: clusters and sweeps that need no root, and no other program
 #   second   ./x test --all
 #   idle     ./x test --all, in the processor time that the other tests leave
 #   nightly  ./x nightly durations
@@ -20,9 +20,8 @@ find_group() {
     raft-node/*::@(a_quorum_that_is_late_once|survivors_of_a_killed_leader_do_not_stand)_*) group=nightly ;;
 
     # Real masters: a rollout and a kill, gRPC, etcd's API, undo and restore.
-    tests-e2e/e2e/kubectl::deployment_scales_and_rolls_* | tests-e2e/e2e/grpc::grpc_api_serves_* | \
-      tests-e2e/*::trace_covers_a_put_through_etcds_api | tests-e2e/*::undo::a_deleted_namespace_comes_back_equal | \
-      tests-e2e/e2e/snapshot::backup_under_load_*) group=first ;;
+    tests-e2e/e2e/rollout::* | tests-e2e/e2e/grpc::grpc_api_serves_* | \
+      tests-e2e/*::trace_covers_a_put_through_etcds_api | tests-e2e/e2e/snapshot::backup_under_load_*) group=first ;;
     tests-sim/real/real_worlds_have_no_findings | tests-sim/model/*_that_once_failed_*) group=first ;;
     raft-admission/model_check/* | raft-node/clusters/* | raft-backup/format/* | raft-log/storage/damage::* | server-rule-planner/*)
       group=first ;;

@@ -56,6 +56,8 @@ mod relocation;
 mod request_size;
 #[path = "operations/retries.rs"]
 mod retries;
+#[path = "kubernetes/rollout.rs"]
+mod rollout;
 #[path = "operations/rotation.rs"]
 mod rotation;
 #[path = "operations/service.rs"]

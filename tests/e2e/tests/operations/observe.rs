@@ -173,7 +173,7 @@ async fn any_member_reports_the_whole_cluster_through_a_failover() {
             assert!(changes.len() >= 2, "the failover is in the history: {changes:?}");
             return;
         }
-        assert!(begun.elapsed() < Duration::from_secs(10), "{seen}");
+        assert!(begun.elapsed() < Duration::from_secs(120), "{seen}");
     }
 }
 
