@@ -498,9 +498,9 @@ nightly_clients() {
 }
 
 nightly_charts() {
-  [ -n "${TRIREME_CHARTS:-}" ] || { say "SKIPPED: charts: TRIREME_CHARTS names no directory of charts"; return; }
   test_tools "${node_packages[@]}"
-  attempt ./x charts "$TRIREME_CHARTS"
+  attempt ./x charts
+  [ -z "${TRIREME_CHARTS:-}" ] || attempt ./x charts "$TRIREME_CHARTS"
 }
 
 nightly_rig() { attempt ./x rig rack zones limit regions home; }
@@ -603,8 +603,8 @@ cmd_machines() { ## machines test|lifecycle|footprint|conformance|compare|migrat
   tests/machines/main.py "$@"
 }
 
-cmd_vm() { ## vm test [one_machine|three_machines|one_node|two_nodes]: the start pages' commands, and what needs a whole kernel, on Debian machines under QEMU; needs root, and is slow
-  [ "${1:-}" = test ] || die "usage: ./x vm test [one_machine|three_machines|one_node|two_nodes]"
+cmd_vm() { ## vm test [one_machine|three_machines|one_node|two_nodes|cgroups]: the start pages' commands, and what needs a whole kernel, on Debian machines under QEMU; needs root, and is slow
+  [ "${1:-}" = test ] || die "usage: ./x vm test [one_machine|three_machines|one_node|two_nodes|cgroups]"
   ensure_packages qemu-system-x86_64:qemu-system-x86 mmdebstrap:mmdebstrap ssh:openssh-client mke2fs:e2fsprogs
   test_tools "${node_packages[@]}" systemctl:systemd
   choose_binary
@@ -668,7 +668,7 @@ cmd_chaos() { ## chaos [nodes|release] [--lasting ROUNDS] [--minutes M] [--maste
 cmd_conformance() { ## conformance [all|api|workloads|nodes|network|beyond|FILE] [--dir D] [--kubeconfig F] [--jobs N] [--kill-leader SECONDS] [--results D]: Kubernetes' own tests against the cluster that is up
   TRIREME_BIN=${TRIREME_BIN:-$binary} tests/conformance/run.sh "$@"; }
 
-cmd_charts() { ## charts FOLDER [PORT]: the Helm charts of PostgreSQL, Redis and Prometheus, from install to the death of a node
+cmd_charts() { ## charts [FOLDER [PORT]]: the Helm charts of PostgreSQL, Redis and Prometheus, from install to the death of a node; without FOLDER, stand-ins for them
   choose_binary; tests/charts/run.sh "$@"; }
 
 cmd_image() { ## image [TAG]: the container images (trireme:dev, and trireme:dev-node with containerd), from scratch: no registry is asked

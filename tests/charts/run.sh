@@ -12,13 +12,19 @@ charts=${1:-}
 port=${2:-16440}
 trireme=${TRIREME_BIN:-target/release/trireme}
 for release in "${releases[@]}"; do
-  [ -f "$charts/$release/Chart.yaml" ] || die "usage: ./x charts FOLDER [PORT], with the unpacked charts ${releases[*]} in FOLDER"
+  [ -z "$charts" ] || [ -f "$charts/$release/Chart.yaml" ] || die "usage: ./x charts FOLDER [PORT], with the unpacked charts ${releases[*]} in FOLDER"
 done
 hash helm kubectl
 
 dir=$(mktemp -d)
 export KUBECONFIG=$dir/kubeconfig KUBECACHEDIR=$dir/cache
 declare -A agents
+if [ -z "$charts" ]; then
+  say "no FOLDER is given: tests/charts/sample stands in for the three charts"
+  charts=$dir/charts
+  mkdir "$charts"
+  for release in "${releases[@]}"; do cp -r "$(dirname "$0")/sample" "$charts/$release"; done
+fi
 
 clean_up() {
   [ $? = 0 ] || kubectl get pods,pvc -o wide || true

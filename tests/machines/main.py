@@ -46,7 +46,7 @@ def arguments():
     lifecycle = verbs.add_parser("lifecycle", help="run the long tests: upgrade, CA rotation, package, faults, volumes")
     lifecycle.add_argument("names", nargs="*", help="parts of the names of files, classes or tests")
     vm = verbs.add_parser("vm", help="run the start pages' commands, and what needs a whole kernel, on Debian machines under QEMU")
-    vm.add_argument("name", nargs="?", default="", help="one_machine, three_machines, one_node or two_nodes")
+    vm.add_argument("name", nargs="?", default="", help="one_machine, three_machines, one_node, two_nodes or cgroups")
     cost = verbs.add_parser("footprint", help="measure an installation: the time until a pod answers, idle memory and CPU")
     cost.add_argument("--idle-seconds", type=int, default=60)
     measure = verbs.add_parser("bench", help="measure the service proxy")
