@@ -118,7 +118,7 @@ class Repairs(DatabaseCase):
 
         for name in ("m1", "m3", "m2"):
             self.on(name, "systemctl stop trireme-server")
-        self.on("m2", printed("membership.md", "Recover from a lost quorum"))
+        self.on("m2", printed("lost-quorum.md", "4. Make the new cluster"))
         for name in ("m1", "m3"):
             self.on(name, self.join_command("m2", f"trireme cluster add --name {name}"))
         self.wait_for_three_members("m1")

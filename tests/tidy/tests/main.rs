@@ -2,6 +2,7 @@
 
 mod docs;
 mod features;
+mod guarantees;
 mod imports;
 mod layers;
 mod tiers;

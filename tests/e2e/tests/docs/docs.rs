@@ -39,6 +39,9 @@ const WITH_SYSTEMD: &[&str] =
 /// Pages whose blocks marked `systemd` are run by tests/machines/lifecycle/test_repairs.py.
 const REPAIRS: [&str; 3] =
     ["docs/operate/certificates.md", "docs/operate/membership.md", "docs/operate/reconfigure.md"];
+/// Pages whose blocks marked `systemd` are run by tests/machines/lifecycle/test_runbooks.py.
+const RUNBOOKS: [&str; 3] =
+    ["docs/operate/lost-master.md", "docs/operate/lost-quorum.md", "docs/operate/full-store.md"];
 /// Folders of the clusters that the pages start.
 const CLUSTERS: [&str; 3] = [".trireme", "store", ".restored"];
 
@@ -217,6 +220,7 @@ fn every_command_block_is_run_by_a_test() {
                     assert!(runs, "{at}: no test runs the blocks of this page");
                     for need in &block.needs {
                         let is_run = match need.as_str() {
+                            "systemd" if RUNBOOKS.contains(&page.as_str()) => true,
                             "apart" => APART.contains(&page.as_str()),
                             "docker" => page == pages::CONTAINERS,
                             // tests/machines/test_node.py has these commands, with an image that is made there.
