@@ -120,22 +120,12 @@ fn read(path: &Path) -> Result<String, Error> {
     std::fs::read_to_string(path).map_err(|error| Error::Setup(format!("{}: {error}", path.display())))
 }
 
-/// UTF-8, or UTF-16 with a byte order mark, which PowerShell's `>` writes.
-fn decode(bytes: &[u8]) -> String {
-    let unit = match bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return String::from_utf8_lossy(bytes).into_owned(),
-    };
-    String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
-}
-
 /// The first YAML document, with all scalars as strings, `true` or null.
 fn parse_yaml(bytes: &[u8]) -> Result<Value, String> {
-    let text = decode(bytes);
+    let text = api_text::decode(bytes).map_err(|error| error.to_string())?;
     // The items of each open collection. A mapping's keys and values alternate.
     let mut open: Vec<Vec<Value>> = Vec::new();
-    for event in Parser::new_from_str(text.trim_start_matches('\u{feff}')) {
+    for event in Parser::new_from_str(&text) {
         let value: Value = match event.map_err(|error| error.to_string())?.0 {
             Event::MappingStart(..) | Event::SequenceStart(..) => {
                 open.push(Vec::new());

@@ -135,7 +135,7 @@ impl User {
     /// The current bearer token. A token file is read at each call.
     pub fn read_token(&self) -> Result<Option<String>, Error> {
         let Some(path) = &self.token_file else { return Ok(self.token.clone()) };
-        let token = String::from_utf8_lossy(&read_file(path)?).trim().to_owned();
+        let token = decode(&read_file(path)?).trim().to_owned();
         Ok(if token.is_empty() { None } else { Some(token) })
     }
 
@@ -191,7 +191,7 @@ impl Content {
     /// The text of a required field.
     pub fn pem(&self) -> Result<String, Error> {
         let bytes = self.read()?.ok_or(Error::MissingField(self.field))?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
+        Ok(decode(&bytes))
     }
 
     /// The same field, with a relative path starting at the working directory instead of the kubeconfig's.
@@ -209,6 +209,11 @@ fn embed(entry: &Value, contents: &[&Content]) -> Result<Value, Error> {
         }
     }
     Ok(Value::Object(fields))
+}
+
+/// Tokens and PEM blocks are ASCII, so a comment in another encoding does no harm.
+fn decode(file: &[u8]) -> String {
+    api_text::decode(file).unwrap_or_else(|_| String::from_utf8_lossy(file)).into_owned()
 }
 
 pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, Error> {

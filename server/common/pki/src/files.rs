@@ -12,9 +12,14 @@ use anyhow::{Context, Result};
 use rustix::fs::OFlags;
 use rustix::process::geteuid;
 
-/// Reads a file. Root follows only its own links, and those whose owner also owns the target.
+/// Reads a text file in any encoding of `api_text`. Root follows only its own links, and those whose owner also owns the target.
 pub fn read_file(path: &Path) -> Result<String> {
-    open(path).and_then(io::read_to_string).with_context(|| format!("reading {}", path.display()))
+    let read = || {
+        let mut bytes = Vec::new();
+        io::Read::read_to_end(&mut open(path)?, &mut bytes)?;
+        anyhow::Ok(api_text::decode(&bytes)?.into_owned())
+    };
+    read().with_context(|| format!("reading {}", path.display()))
 }
 
 fn open(path: &Path) -> io::Result<File> {

@@ -17,7 +17,8 @@ pub struct ConfigFile {
 
 /// The end of an error about a YAML file: it names a character that looks like a space and is none. Empty if there is no such one.
 pub fn whitespace_hint(file: &[u8]) -> String {
-    for (number, line) in (1..).zip(String::from_utf8_lossy(file).lines()) {
+    let text = api_text::decode(file).unwrap_or_else(|_| String::from_utf8_lossy(file));
+    for (number, line) in (1..).zip(text.lines()) {
         let content = line.split('#').next().unwrap_or_default();
         if content.contains(['\u{a0}', '\u{2007}', '\u{202f}']) {
             return format!(" (line {number} has a no-break space)");
