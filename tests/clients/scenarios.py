@@ -42,6 +42,43 @@ def members(field: str) -> list[str]:
     return [member[field] for member in json.loads(run("kubectl", "get", "--raw", "/trireme/cluster"))["members"]]
 
 
+def sample_kubeconfigs() -> list[tuple[str, str, str]]:
+    """The name of each sample, its KUBECONFIG, and what a library answers for the version of a missing key."""
+    text = run("kubectl", "config", "view", "--raw", "--flatten")
+    plain = kubeconfig({})
+    relative = kubeconfig({"certificate-authority-data": None, "certificate-authority": "ca.crt"})
+    tunnel: dict[str, object] = {"server": "https://master.invalid:6443", "proxy-url": Proxy(FRONT_DOOR_PORT).url}
+    wrapped = base64.encodebytes(Path("cluster/ca.crt").read_bytes()).decode()
+    return [
+        ("UTF-16", save(text, "utf-16"), "0"),
+        ("a byte order mark and CRLF", save(text.replace("\n", "\r\n"), "utf-8-sig"), "0"),
+        ("a final ---", save(text + "---\n"), "0"),
+        ("JSON with tabs", save(json.dumps(plain, indent="\t")), "0"),
+        ("wrapped base64", save(kubeconfig({"certificate-authority-data": wrapped})), "0"),
+        ("a list", f":missing:{save(plain | {'clusters': []})}:{save(relative | {'users': []}, directory='cluster')}", "0"),
+        ("a proxy and a server name", save(kubeconfig(tunnel | {"tls-server-name": "kubernetes"})), "0"),
+        ("a proxy to another name", save(kubeconfig(tunnel)), "untrusted"),
+        ("another server name", save(kubeconfig({"tls-server-name": "other.invalid"})), "untrusted"),
+    ]
+
+
+class Commands(unittest.TestCase):
+    def run_all(self, path: str) -> list[subprocess.CompletedProcess[str]]:
+        commands = ("health --timeout-ms=60s", "history --brief", "cluster status", "import --check")
+        trireme = ["env", f"KUBECONFIG={path}", os.environ["TRIREME_BIN"]]
+        return [subprocess.run(trireme + command.split(), capture_output=True, text=True, check=False) for command in commands]
+
+    def test_kubeconfigs_are_followed_as_by_the_libraries(self) -> None:
+        for sample, path, expected in sample_kubeconfigs():
+            for result in self.run_all(path):
+                with self.subTest(sample):
+                    self.assertEqual(result.returncode == 0, expected == "0", result)
+
+    def test_skipping_verification_is_not_ignored(self) -> None:
+        for result in self.run_all(save(kubeconfig({"insecure-skip-tls-verify": True, "certificate-authority-data": None}))):
+            self.assertTrue(result.returncode == 0 if "import" in result.args else "insecure-skip-tls-verify" in result.stderr, result)
+
+
 class Scenarios(unittest.TestCase):
     language = ""
 
@@ -180,22 +217,7 @@ class Scenarios(unittest.TestCase):
             wait_for("all masters", lambda: run("etcdctl", "endpoint", "health") is not None)
 
     def test_kubeconfigs_are_followed_as_by_kubectl(self) -> None:
-        text = run("kubectl", "config", "view", "--raw", "--flatten")
-        plain = kubeconfig({})
-        relative = kubeconfig({"certificate-authority-data": None, "certificate-authority": "ca.crt"})
-        tunnel: dict[str, object] = {"server": "https://master.invalid:6443", "proxy-url": Proxy(FRONT_DOOR_PORT).url}
-        wrapped = base64.encodebytes(Path("cluster/ca.crt").read_bytes()).decode()
-        for sample, path, expected in [
-            ("UTF-16", save(text, "utf-16"), "0"),
-            ("a byte order mark and CRLF", save(text.replace("\n", "\r\n"), "utf-8-sig"), "0"),
-            ("a final ---", save(text + "---\n"), "0"),
-            ("JSON with tabs", save(json.dumps(plain, indent="\t")), "0"),
-            ("wrapped base64", save(kubeconfig({"certificate-authority-data": wrapped})), "0"),
-            ("a list", f":missing:{save(plain | {'clusters': []})}:{save(relative | {'users': []}, directory='cluster')}", "0"),
-            ("a proxy and a server name", save(kubeconfig(tunnel | {"tls-server-name": "kubernetes"})), "0"),
-            ("a proxy to another name", save(kubeconfig(tunnel)), "untrusted"),
-            ("another server name", save(kubeconfig({"tls-server-name": "other.invalid"})), "untrusted"),
-        ]:
+        for sample, path, expected in sample_kubeconfigs():
             with self.subTest(sample):
                 kubectl = subprocess.run(["env", f"KUBECONFIG={path}", "kubectl", "get", "--raw=/api"], capture_output=True, check=False)
                 self.assertEqual(kubectl.returncode == 0, expected == "0", kubectl.stderr)
@@ -219,7 +241,7 @@ def test() -> None:
     os.environ.update(KUBECONFIG="cluster/kubeconfig", ETCDCTL_CACERT="cluster/ca.crt")
     os.environ.update(ETCDCTL_CERT="cluster/admin.crt", ETCDCTL_KEY="cluster/admin.key", ETCDCTL_ENDPOINTS=",".join(members("etcdUrl")))
     Path("flat.json").write_text(run("kubectl", "config", "view", "--raw", "--flatten", "--minify", "--output=json"))
-    suite = unittest.TestSuite()
+    suite = unittest.defaultTestLoader.loadTestsFromTestCase(Commands)
     for language in packages.LANGUAGES:
         suite.addTests(unittest.defaultTestLoader.loadTestsFromTestCase(type(language, (Scenarios,), {"language": language})))
     assert unittest.TextTestRunner().run(suite).wasSuccessful()

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_http::{Address, Route, Stream};
+use api_http::Stream;
 use bytes::Bytes;
 use http::{Request, Uri};
 use http_body_util::Full;
@@ -15,9 +15,12 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::sync::watch;
 
 use super::error::Error;
+use super::routing::Routing;
 
 /// A master that does not finish TCP's and TLS's handshakes within this is passed over.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+/// The same through a proxy, which adds round trips and a name lookup: Go's limit for a TLS handshake.
+const PROXY_CONNECT_LIMIT: Duration = Duration::from_secs(10);
 /// A connection that is silent for so long is pinged, and closed when it stays silent for as long again.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// Between two readiness probes while a request waits: longer than an election, and well within the period of a node's Lease.
@@ -38,12 +41,14 @@ pub struct Options {
     pub token: Option<String>,
     /// The `User-Agent` of requests. Its first word names the field manager of writes.
     pub user_agent: Option<&'static str>,
+    /// How the API servers are reached.
+    pub routing: Routing,
 }
 
 impl Options {
     /// Addresses, and certificates as PEM.
     pub fn new(endpoints: Vec<String>, ca_pem: String, cert_pem: String, key_pem: String) -> Self {
-        Self { endpoints, ca_pem, cert_pem, key_pem, token: None, user_agent: None }
+        Self { endpoints, ca_pem, cert_pem, key_pem, token: None, user_agent: None, routing: Routing::default() }
     }
 
     /// Addresses, the authority as PEM, and a bearer token.
@@ -94,13 +99,23 @@ pub(super) fn tls(options: &Options) -> Result<Arc<ClientConfig>, Error> {
     Ok(Arc::new(config))
 }
 
-pub(super) async fn dial(endpoint: &str, tls: &Arc<ClientConfig>) -> Result<Box<dyn Stream>, Error> {
-    let server = endpoint.parse::<Address>().map_err(|error| Error::Malformed(error.to_string()))?;
-    Route::direct(server, Some(tls.clone())).connect(CONNECT_LIMIT).await.map_err(Error::broken)
+/// Opens TLS connections to masters.
+#[derive(Clone)]
+pub(super) struct Dialer {
+    pub(super) tls: Arc<ClientConfig>,
+    pub(super) routing: Routing,
 }
 
-pub(super) async fn connect(endpoint: &str, tls: &Arc<ClientConfig>) -> Result<Arc<Connection>, Error> {
-    let stream = dial(endpoint, tls).await?;
+impl Dialer {
+    pub(super) async fn dial(&self, endpoint: &str) -> Result<Box<dyn Stream>, Error> {
+        let route = self.routing.route(endpoint, self.tls.clone())?;
+        let limit = if route.proxy.is_some() { PROXY_CONNECT_LIMIT } else { CONNECT_LIMIT };
+        route.connect(limit).await.map_err(Error::broken)
+    }
+}
+
+pub(super) async fn connect(endpoint: &str, dialer: &Dialer) -> Result<Arc<Connection>, Error> {
+    let stream = dialer.dial(endpoint).await?;
     let (sender, connection) = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .initial_stream_window_size(1 << 20)

@@ -7,6 +7,7 @@ mod error;
 pub mod lineage;
 mod lineage_check;
 mod reflector;
+mod routing;
 mod watch;
 
 use std::sync::{Arc, OnceLock};
@@ -20,16 +21,16 @@ use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::upgrade::Upgraded;
-use rustls::ClientConfig;
 use tokio::sync::{Mutex, watch as watch_channel};
 
 pub use connect::Options;
 pub use error::Error;
 pub use lineage_check::SaveClusters;
 pub use reflector::{Change, Reflector};
+pub use routing::Routing;
 pub use watch::Watch;
 
-use self::connect::Connection;
+use self::connect::{Connection, Dialer};
 use self::lineage::KnownClusters;
 use self::lineage_check::LineageCheck;
 
@@ -59,7 +60,7 @@ struct Inner {
     fallbacks: watch_channel::Sender<Vec<String>>,
     token: Option<String>,
     user_agent: Option<&'static str>,
-    tls: parking_lot::Mutex<Arc<ClientConfig>>,
+    dialer: parking_lot::Mutex<Dialer>,
     /// The connection in use, and the endpoint to try next.
     connection: Mutex<(Option<Arc<Connection>>, usize)>,
 }
@@ -80,7 +81,6 @@ impl Client {
         let tls = connect::tls(&options)?;
         // Clients begin at different masters, so that they share the load.
         let first = options.cert_pem.bytes().map(usize::from).sum::<usize>() % options.endpoints.len().max(1);
-        let tls = parking_lot::Mutex::new(tls);
         let inner = Inner {
             observer: OnceLock::new(),
             lineage: OnceLock::new(),
@@ -89,7 +89,7 @@ impl Client {
             fallbacks: watch_channel::Sender::default(),
             token: options.token,
             user_agent: options.user_agent,
-            tls,
+            dialer: parking_lot::Mutex::new(Dialer { tls, routing: options.routing }),
             connection: Mutex::new((None, first)),
         };
         Ok(Self { inner: Arc::new(inner) })
@@ -126,7 +126,7 @@ impl Client {
     pub async fn renew(&self, ca_pem: &str, cert_pem: &str, key_pem: &str) -> Result<(), Error> {
         let (cert, key) = (cert_pem.to_owned(), key_pem.to_owned());
         let tls = connect::tls(&Options::new(Vec::new(), ca_pem.to_owned(), cert, key))?;
-        *self.inner.tls.lock() = tls;
+        self.inner.dialer.lock().tls = tls;
         // Requests in flight hold the old connection until they are answered.
         self.inner.connection.lock().await.0 = None;
         Ok(())
@@ -212,16 +212,15 @@ impl Client {
         protocol: &'a str,
     ) -> BoxFuture<'a, Result<Upgraded, Error>> {
         Box::pin(async move {
-            let tls = self.inner.tls.lock().clone();
+            let mut dialer = self.inner.dialer.lock().clone();
             if let Some(lineage) = self.inner.lineage.get() {
-                lineage.verify(endpoint, &tls).await?;
+                lineage.verify(endpoint, &dialer).await?;
             }
-            let mut tls = ClientConfig::clone(&tls);
-            tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+            Arc::make_mut(&mut dialer.tls).alpn_protocols = vec![b"http/1.1".to_vec()];
             let request =
                 Request::get(path).header("host", endpoint).header("connection", "Upgrade").header("upgrade", protocol);
             let request = request.body(()).map_err(|error| Error::Malformed(error.to_string()))?;
-            let answer = http1::send(connect::dial(endpoint, &Arc::new(tls)).await?, request);
+            let answer = http1::send(dialer.dial(endpoint).await?, request);
             let response =
                 tokio::time::timeout(ANSWER_LIMIT, answer).await.map_err(Error::broken)?.map_err(Error::broken)?;
             if response.status() != StatusCode::SWITCHING_PROTOCOLS {
@@ -331,11 +330,11 @@ impl Client {
         lists.rotate_left(fallbacks_first.into());
         for endpoints in lists {
             for _ in 0..endpoints.len() {
-                let tls = self.inner.tls.lock().clone();
+                let dialer = self.inner.dialer.lock().clone();
                 let endpoint = &endpoints[connection.1 % endpoints.len()];
                 let opened = match self.inner.lineage.get() {
-                    Some(lineage) => Box::pin(lineage.connect(endpoint, &all, &tls)).await,
-                    None => connect::connect(endpoint, &tls).await,
+                    Some(lineage) => Box::pin(lineage.connect(endpoint, &all, &dialer)).await,
+                    None => connect::connect(endpoint, &dialer).await,
                 };
                 match opened {
                     Ok(opened) => {

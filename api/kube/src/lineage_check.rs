@@ -10,11 +10,10 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use parking_lot::Mutex;
-use rustls::ClientConfig;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::connect::{self, Connection};
+use crate::connect::{self, Connection, Dialer};
 use crate::error::Error;
 use crate::lineage::{ClusterChoice, KnownClusters, LineageReport, PATH};
 
@@ -45,10 +44,10 @@ impl LineageCheck {
         self: &Arc<Self>,
         endpoint: &str,
         all: &[String],
-        tls: &Arc<ClientConfig>,
+        dialer: &Dialer,
     ) -> Result<Arc<Connection>, Error> {
         let since = *self.searching_since.lock().get_or_insert_with(Instant::now);
-        let connection = connect::connect(endpoint, tls).await?;
+        let connection = connect::connect(endpoint, dialer).await?;
         let Some(master) = fetch(&connection).await? else {
             *self.searching_since.lock() = None;
             return Ok(connection);
@@ -56,7 +55,7 @@ impl LineageCheck {
 
         let mut choice = self.choose(&master, Duration::ZERO);
         if choice == ClusterChoice::Stay && master.ready {
-            if let Some(own) = self.find_own(all, tls).await {
+            if let Some(own) = self.find_own(all, dialer).await {
                 tracing::warn!(endpoint, "this master belongs to another cluster; the node stays with its own");
                 *self.searching_since.lock() = None;
                 tell(&own, &master).await;
@@ -85,8 +84,8 @@ impl LineageCheck {
     }
 
     /// Fails if the master at this address belongs to another cluster. It never changes the node's cluster.
-    pub(crate) async fn verify(&self, endpoint: &str, tls: &Arc<ClientConfig>) -> Result<(), Error> {
-        let master = fetch(&*connect::connect(endpoint, tls).await?).await?.unwrap_or_default();
+    pub(crate) async fn verify(&self, endpoint: &str, dialer: &Dialer) -> Result<(), Error> {
+        let master = fetch(&*connect::connect(endpoint, dialer).await?).await?.unwrap_or_default();
         match self.choose(&master, Duration::ZERO) {
             ClusterChoice::Use | ClusterChoice::Adopt => Ok(()),
             ClusterChoice::Stay | ClusterChoice::Refuse => Err(other_cluster(endpoint)),
@@ -106,11 +105,11 @@ impl LineageCheck {
     }
 
     /// A connection to a ready master of the node's own cluster.
-    async fn find_own(&self, all: &[String], tls: &Arc<ClientConfig>) -> Option<Arc<Connection>> {
+    async fn find_own(&self, all: &[String], dialer: &Dialer) -> Option<Arc<Connection>> {
         let mut answers = FuturesUnordered::new();
         for endpoint in all {
             answers.push(async move {
-                let connection = connect::connect(endpoint, tls).await.ok()?;
+                let connection = connect::connect(endpoint, dialer).await.ok()?;
                 let master = fetch(&connection).await.ok()??;
                 (master.ready && master.id == self.known.lock().own).then_some(connection)
             });

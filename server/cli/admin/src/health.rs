@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use api_kube::Routing;
 use futures::future::LocalBoxFuture;
-use trireme_net::readiness;
+use trireme_net::readiness::{self, Probe};
 use trireme_pki::read_file;
 use trireme_process::say;
 
@@ -38,23 +39,33 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             return Ok(());
         }
 
+        let mut routing = Routing::default();
         let (ca_pem, servers) = match &args.ca {
             Some(ca) if args.access.servers.is_empty() => (read_file(ca)?, vec!["127.0.0.1:6443".to_owned()]),
             Some(ca) => (read_file(ca)?, args.access.servers),
             None => {
                 let current = args.access.current()?;
-                (current.cluster.certificate_authority.pem()?, args.access.endpoints(&current)?)
+                routing = args.access.routing(&current);
+                (current.certificate_authority()?.pem()?, args.access.endpoints(&current)?)
             }
         };
         let tls = trireme_pki::tls::anonymous_client(&ca_pem)?;
         for server in &servers {
-            for address in tokio::net::lookup_host(server).await.with_context(|| format!("resolving {server}"))? {
-                if readiness::ready(address, &tls, Duration::from_millis(args.timeout_ms)).await {
+            let mut addresses = vec![server.clone()];
+            // A name can stand for several masters, and their certificates may have only their IP addresses.
+            if routing.proxy_url.is_none() {
+                let resolved = tokio::net::lookup_host(server).await.with_context(|| format!("resolving {server}"))?;
+                addresses.splice(..0, resolved.map(|address| address.to_string()));
+                addresses.dedup();
+            }
+            for address in addresses {
+                let mut probe = Probe::over(routing.route(&address, tls.clone())?);
+                if probe.get("/readyz", Duration::from_millis(args.timeout_ms)).await.is_some() {
                     say!("ready");
                     return Ok(());
                 }
             }
         }
-        bail!("{} is not ready, or its certificate is not valid for its IP address", servers.join(", "))
+        bail!("{} is not ready, or its certificate is not trusted", servers.join(", "))
     })
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use api_kube::Client;
+use api_kube::{Client, Routing};
 use api_types::certificates::{CertificateSigningRequest, CertificateSigningRequestStatus, KeyUsage};
 use api_types::{ConditionStatus, View, fill, typed};
 use base64::Engine;
@@ -72,6 +72,12 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             say!("{config:#}");
             return Ok(());
         };
+        // A proxy's URL may hold the administrator's password.
+        if access.routing != Routing::default() {
+            eprintln!(
+                "note: your proxy-url and tls-server-name are not copied; `kubectl config set-cluster` sets them"
+            );
+        }
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();

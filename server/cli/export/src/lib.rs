@@ -12,7 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use api_client::{Client, Options, Tls, v1};
+use api_client::v1;
+use api_kube::Options;
 use futures::future::LocalBoxFuture;
 use raft_backup::{Contents, Reader, RevisionBump};
 use trireme_cluster_flags::KubeconfigArgs;
@@ -126,19 +127,17 @@ fn find_cluster(cluster: &KubeconfigArgs, tls_dir: &Path) -> Result<Options> {
         "the kubeconfig and the keys in {} belong to different clusters: check --context and --tls-dir",
         tls_dir.display()
     );
-    let tls = Some(Tls { ca_pem: found.ca_pem, cert_pem: found.cert_pem, key_pem: found.key_pem });
-    Ok(Options { masters: found.endpoints, tls, deadline: CALL_LIMIT })
+    Ok(found)
 }
 
 fn as_administrator(masters: Vec<String>, tls_dir: &Path) -> Result<Options> {
     let admin = CertifiedKey::read(&tls_dir.join("admin")).context("without an administrator's key, give --backup")?;
     let ca_pem = trireme_pki::read_file(&tls_dir.join("ca.crt"))?;
-    let tls = Some(Tls { ca_pem, cert_pem: admin.cert_pem, key_pem: admin.key_pem });
-    Ok(Options { masters, tls, deadline: CALL_LIMIT })
+    Ok(Options::new(masters, ca_pem, admin.cert_pem, admin.key_pem))
 }
 
 async fn download(options: Options) -> Result<Contents> {
-    let client = Client::new(&options)?;
+    let client = trireme_cluster_flags::grpc_client(options, CALL_LIMIT)?;
     let request = v1::BackupRequest { format: v1::backup_request::Format::Trireme.into(), ..Default::default() };
     let (mut backup, mut bytes) = (client.backup(request).await.context("taking a backup")?, Vec::new());
     while let Some(chunk) = backup.next().await.context("taking a backup")? {

@@ -3,10 +3,12 @@
 use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use api_json::{Value, json};
-use api_kubeconfig::{Cluster, ExecCredential, Kubeconfig, User, endpoint, server_flag};
+use api_kube::Routing;
+use api_kubeconfig::{Cluster, Content, ExecCredential, Kubeconfig, User, endpoint, server_flag};
 use api_schema::parse::yaml;
 use trireme_pki::kubeconfig::INSTALLED;
 
@@ -47,7 +49,14 @@ impl KubeconfigArgs {
     /// # Errors
     /// When it has no credentials.
     pub fn options_of(&self, current: &KubeContext) -> Result<api_kube::Options> {
-        current.options(self.endpoints(current)?).context("cannot use the kubeconfig")
+        let direct = current.options(self.endpoints(current)?).context("cannot use the kubeconfig")?;
+        Ok(api_kube::Options { routing: self.routing(current), ..direct })
+    }
+
+    /// The context's proxy and server name. As in kubectl, `--server` drops the name and keeps the proxy.
+    pub fn routing(&self, current: &KubeContext) -> Routing {
+        let server_name = if self.servers.is_empty() { current.cluster.tls_server_name.clone() } else { None };
+        Routing { server_name, proxy_url: current.cluster.proxy_url.clone() }
     }
 
     /// The addresses of `--server`, or else that of the context.
@@ -85,6 +94,16 @@ impl KubeconfigArgs {
     pub fn named(&self) -> Option<OsString> {
         self.kubeconfig.clone().or_else(|| std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty()))
     }
+}
+
+/// A client of the masters' gRPC API, with the same certificate and routing. `deadline` limits each call.
+pub fn grpc_client(access: api_kube::Options, deadline: Duration) -> Result<api_client::Client> {
+    let tls = api_client::Tls { ca_pem: access.ca_pem, cert_pem: access.cert_pem, key_pem: access.key_pem };
+    let mut config =
+        api_client::Config::from(api_client::Options { masters: access.endpoints, tls: Some(tls), deadline });
+    config.server_name = access.routing.server_name;
+    config.proxy_url = access.routing.proxy_url;
+    Ok(config.connect()?)
 }
 
 /// kubectl's default kubeconfig, if it exists.
@@ -139,11 +158,23 @@ impl KubeContext {
         }))
     }
 
+    /// The CA bundle that verifies the server.
+    ///
+    /// # Errors
+    /// When the context asks for no verification instead.
+    pub fn certificate_authority(&self) -> Result<&Content> {
+        ensure!(
+            self.cluster.certificate_authority.is_set() || !self.cluster.insecure_skip_tls_verify,
+            "insecure-skip-tls-verify is not supported; use certificate-authority and tls-server-name"
+        );
+        Ok(&self.cluster.certificate_authority)
+    }
+
     fn options(&self, endpoints: Vec<String>) -> Result<api_kube::Options> {
         let user = &self.user;
         // Ignoring it would act with more rights than the user has asked for.
         ensure!(user.impersonate.is_none(), "its user impersonates another, which this command does not support");
-        let ca_pem = self.cluster.certificate_authority.pem()?;
+        let ca_pem = self.certificate_authority()?.pem()?;
         let credential = self.run_plugin()?;
         if let (Some(cert), Some(key)) = (credential.client_certificate, credential.client_key) {
             return Ok(api_kube::Options::new(endpoints, ca_pem, cert, key));

@@ -25,7 +25,7 @@ pub fn ready(address: SocketAddr, tls: &Arc<ClientConfig>, limit: Duration) -> B
 /// Whether etcd's API at `address`, without TLS, answers `/health` with 200 within `limit`.
 pub fn etcd_healthy(address: &str, limit: Duration) -> BoxFuture<'_, Result<bool>> {
     Box::pin(async move {
-        let mut probe = Probe { route: Route::direct(address.parse()?, None), connection: None };
+        let mut probe = Probe::over(Route::direct(address.parse()?, None));
         Ok(probe.get("/health", limit).await.is_some())
     })
 }
@@ -41,7 +41,12 @@ impl Probe {
     /// Connects at the first request.
     pub fn new(address: SocketAddr, tls: Arc<ClientConfig>) -> Self {
         let server = Address::new(&address.ip().to_string(), address.port());
-        Self { route: Route::direct(server, Some(tls)), connection: None }
+        Self::over(Route::direct(server, Some(tls)))
+    }
+
+    /// As [`Self::new`], by any route.
+    pub fn over(route: Route) -> Self {
+        Self { route, connection: None }
     }
 
     /// The body of the answer, if that is 200 and comes within `limit`.

@@ -115,3 +115,36 @@ async fn cluster_commands_work_without_a_kubeconfig() -> Result<()> {
     }
     Ok(())
 }
+
+/// A sample of the kubeconfigs in `tests/clients/scenarios.py`, for each kind of client that commands have.
+#[test]
+fn commands_follow_the_routing_of_a_kubeconfig() -> Result<()> {
+    if tests_skip::lacks(&["kubectl"]) {
+        return Ok(());
+    }
+    let cluster = Cluster::up(1, 0)?;
+    let plain: Value = serde_json::from_slice(&cluster.kubectl(&["config", "view", "--flatten", "-o=json"])?.stdout)?;
+    let file = cluster.dir().join("changed").display().to_string();
+    let closed = tokio::net::TcpSocket::new_v4()?;
+    closed.bind(([127, 0, 0, 1], 0).into())?;
+    let server = format!("--server={}", cluster.api(0));
+    let proxy = format!("http://{}", closed.local_addr()?);
+
+    let all: &[&[&str]] = &[&["health", "--timeout-ms=60s"], &["top", "--once"], &["cluster", "status"]];
+    for (field, value, commands, connects) in [
+        ("tls-server-name", "kubernetes", all, true),
+        ("tls-server-name", "other.invalid", all, false),
+        ("tls-server-name", "other.invalid", &[&["health", "--timeout-ms=60s", &server]], true),
+        // gRPC waits for a proxy until its deadline.
+        ("proxy-url", &proxy, &all[..2], false),
+    ] {
+        let mut config = plain.clone();
+        config["clusters"][0]["cluster"][field] = value.into();
+        std::fs::write(&file, config.to_string())?;
+        for command in commands {
+            let outcome = trireme(&[command, &["--kubeconfig", &file][..]].concat());
+            assert_eq!(outcome.is_ok(), connects, "{field}: {value}: {command:?}: {outcome:?}");
+        }
+    }
+    Ok(())
+}

@@ -5,14 +5,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use api_client::{Client, Options, Tls};
+use api_client::Client;
+use api_kube::Options;
 use api_kubeconfig::{Content, Kubeconfig};
 use api_schema::parse::yaml;
 use trireme_local::Layout;
 use trireme_pki::kubeconfig::INSTALLED;
 use trireme_pki::{CertifiedKey, read_file};
 
-use crate::kubeconfig::{self, HEADING, KubeContext, KubeconfigArgs};
+use crate::kubeconfig::{self, HEADING, KubeContext, KubeconfigArgs, grpc_client};
 
 /// How long a call may take: longer than an election with its retries.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -36,32 +37,26 @@ pub struct ClusterAccess {
 impl ClusterAccess {
     /// The client that the flags describe.
     pub fn client(&self, deadline: Duration) -> Result<Client> {
-        Ok(Client::new(&Options { deadline, ..self.options()? })?)
+        grpc_client(self.kubernetes()?, deadline)
     }
 
     /// The client of `snapshot save`. Backup jobs rely on this machine's cluster taking precedence over `KUBECONFIG`.
     pub fn backup_client(&self) -> Result<Client> {
         let dir = self.local_dir();
         let options = if self.common.selects_kubeconfig() {
-            self.options()
+            self.kubernetes()
         } else if self.common.servers.is_empty() && !dir.exists() && Path::new(INSTALLED).exists() {
             self.with_kubeconfig(Path::new(INSTALLED))
         } else if dir.exists() || self.named_dir().is_some() {
             self.with_certificates()
         } else {
-            self.options()
+            self.kubernetes()
         };
-        Ok(Client::new(&options?)?)
+        grpc_client(options?, DEADLINE)
     }
 
     /// The same access, for Kubernetes' API.
-    pub fn kubernetes(&self) -> Result<api_kube::Options> {
-        let options = self.options()?;
-        let tls = options.tls.context("an administrator's certificate is required")?;
-        Ok(api_kube::Options::new(options.masters, tls.ca_pem, tls.cert_pem, tls.key_pem))
-    }
-
-    fn options(&self) -> Result<Options> {
+    pub fn kubernetes(&self) -> Result<Options> {
         match (&self.ca, &self.identity) {
             (Some(_), Some(_)) => {
                 ensure!(!self.common.servers.is_empty(), "--ca and --identity require --server HOST:PORT");
@@ -104,12 +99,11 @@ impl ClusterAccess {
     fn with_kubeconfig(&self, list: &Path) -> Result<Options> {
         let current = KubeContext::read(list, self.common.context.as_deref())?;
         let unusable = || format!("cannot use the kubeconfig {}", list.display());
-        let tls = Tls {
-            ca_pem: pem(&current.cluster.certificate_authority).with_context(unusable)?,
-            cert_pem: pem(&current.user.client_certificate).with_context(unusable)?,
-            key_pem: pem(&current.user.client_key).with_context(unusable)?,
-        };
-        Ok(Options { masters: self.common.endpoints(&current)?, tls: Some(tls), deadline: DEADLINE })
+        let ca_pem = current.certificate_authority().and_then(pem).with_context(unusable)?;
+        let cert_pem = pem(&current.user.client_certificate).with_context(unusable)?;
+        let key_pem = pem(&current.user.client_key).with_context(unusable)?;
+        let direct = Options::new(self.common.endpoints(&current)?, ca_pem, cert_pem, key_pem);
+        Ok(Options { routing: self.common.routing(&current), ..direct })
     }
 
     /// The addresses and certificates of the flags. Those of the local cluster are the defaults.
@@ -130,14 +124,13 @@ impl ClusterAccess {
         let ca_pem = read_file(&ca).context("cannot read the cluster's CA certificate (use --ca or --kubeconfig)")?;
         let pair =
             CertifiedKey::read(&identity).context("cannot read an administrator's certificate and key (--identity)")?;
-        let tls = Tls { ca_pem, cert_pem: pair.cert_pem, key_pem: pair.key_pem };
-        Ok(Options { masters, tls: Some(tls), deadline: DEADLINE })
+        Ok(Options::new(masters, ca_pem, pair.cert_pem, pair.key_pem))
     }
 }
 
 /// The text of a PEM file, or the client certificate of a kubeconfig's current context.
 pub fn client_certificate(path: &Path) -> Result<String> {
-    let text = std::fs::read_to_string(path)?;
+    let text = api_schema::yaml::decode(&std::fs::read(path)?).map_err(anyhow::Error::msg)?.into_owned();
     if text.contains("-----BEGIN ") {
         return Ok(text);
     }

@@ -7,10 +7,8 @@ use api_json::Value;
 use api_kube::{Client, Error, Options};
 use futures::future::join_all;
 use rustls::CertificateError;
-use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 use trireme_install::Installation;
 
 use super::findings::Findings;
@@ -51,8 +49,7 @@ pub async fn explain(error: &Error, access: &Options, installation: Option<&Inst
     if error.code() == 403 {
         return findings.problem("cluster", error.to_string(), "use an administrator's kubeconfig");
     }
-    let faults =
-        access.endpoints.iter().map(async |master| Some((master, certificate_fault(master, &access.ca_pem).await?)));
+    let faults = access.endpoints.iter().map(async |master| Some((master, certificate_fault(master, access).await?)));
     let Some((master, fault)) = join_all(faults).await.into_iter().flatten().next() else {
         let advice = "start a majority of the masters, and open port 6443 to them; `journalctl -u trireme-server` has their logs. \
                       If they have other addresses, run `trireme install --join ADDRESS` on each node";
@@ -75,10 +72,9 @@ pub async fn explain(error: &Error, access: &Options, installation: Option<&Inst
 }
 
 /// `None` when the master's certificate is good, or it does not answer.
-async fn certificate_fault(master: &str, ca_pem: &str) -> Option<CertificateError> {
-    let name = ServerName::try_from(master.rsplit_once(':')?.0.trim_matches(['[', ']']).to_owned()).ok()?;
-    let connector = TlsConnector::from(trireme_pki::tls::anonymous_client(ca_pem).ok()?);
-    let error = timeout(ANSWER_LIMIT, connector.connect(name, connect(master).await.ok()?)).await.ok()?.err()?;
+async fn certificate_fault(master: &str, access: &Options) -> Option<CertificateError> {
+    let route = access.routing.route(master, trireme_pki::tls::anonymous_client(&access.ca_pem).ok()?).ok()?;
+    let Err(api_http::Error::Tls(error)) = route.connect(ANSWER_LIMIT).await else { return None };
     match error.get_ref()?.downcast_ref()? {
         rustls::Error::InvalidCertificate(fault) => Some(fault.clone()),
         _ => None,
