@@ -1,12 +1,10 @@
-//! Verification of the certificates that Go accepts and webpki refuses, and that openssl makes by default.
+//! Verification of the client certificates that Go accepts and webpki refuses, and that openssl makes by default.
 //!
 //! `openssl req -x509` writes `CA:TRUE`, and before OpenSSL 3.2 `openssl x509 -req` writes version 1. Such a certificate must be in
 //! the CA file, or be signed by a CA in it that has no name constraints.
 
-use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
-use rustls::{CertificateError, DigitallySignedStruct, Error, Side};
 use x509_parser::prelude::{ParsedExtension, X509Certificate, X509Version, parse_x509_certificate};
 
 #[derive(Debug)]
@@ -16,10 +14,10 @@ pub(super) struct LenientVerifier {
 }
 
 impl LenientVerifier {
-    /// Whether a certificate is of those kinds, and is trusted for this side of a connection. Its names are not checked.
-    pub(super) fn accepts(&self, der: &CertificateDer<'_>, side: Side, now: UnixTime) -> bool {
+    /// Whether a certificate is of those kinds, and is trusted for a client. Its names are not checked.
+    pub(super) fn accepts(&self, der: &CertificateDer<'_>, now: UnixTime) -> bool {
         let is_usable = |certificate: &X509Certificate<'_>| {
-            (certificate.is_ca() || certificate.version() == X509Version::V1) && is_valid_for(certificate, side, now)
+            (certificate.is_ca() || certificate.version() == X509Version::V1) && is_valid_for(certificate, now)
         };
         let Some(leaf) = parse(der).filter(is_usable) else { return false };
         let has_issued = |ca: X509Certificate<'_>| {
@@ -29,44 +27,17 @@ impl LenientVerifier {
         };
         self.trusted.iter().any(|trusted| trusted == der || parse(trusted).filter(is_usable).is_some_and(has_issued))
     }
-
-    pub(super) fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        der: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let certificate = parse(der).ok_or(CertificateError::BadEncoding)?;
-        match self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme) {
-            Some((_, algorithms)) if has_signed(&certificate, algorithms, message, signed.signature()) => {
-                Ok(HandshakeSignatureValid::assertion())
-            }
-            _ => Err(CertificateError::BadSignature.into()),
-        }
-    }
-
-    pub(super) fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        der: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let certificate = parse(der).ok_or(CertificateError::BadEncoding)?;
-        let key = certificate.public_key().raw.into();
-        rustls::crypto::verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
-    }
 }
 
 fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
     parse_x509_certificate(der).ok().map(|(_, certificate)| certificate)
 }
 
-fn is_valid_for(certificate: &X509Certificate<'_>, side: Side, now: UnixTime) -> bool {
+fn is_valid_for(certificate: &X509Certificate<'_>, now: UnixTime) -> bool {
     let validity = certificate.validity();
     (validity.not_before.timestamp()..=validity.not_after.timestamp()).contains(&now.as_secs().cast_signed())
         && certificate.extensions().iter().all(|extension| match extension.parsed_extension() {
-            ParsedExtension::ExtendedKeyUsage(usage) if side == Side::Client => usage.any || usage.client_auth,
-            ParsedExtension::ExtendedKeyUsage(usage) => usage.any || usage.server_auth,
+            ParsedExtension::ExtendedKeyUsage(usage) => usage.any || usage.client_auth,
             ParsedExtension::BasicConstraints(_)
             | ParsedExtension::KeyUsage(_)
             | ParsedExtension::SubjectAlternativeName(_) => true,
@@ -111,20 +82,15 @@ mod tests {
             trusted: [&ca, &expired_ca, &end_entity].map(|issuer| issuer.der().clone()).to_vec(),
             algorithms: rustls::crypto::ring::default_provider().signature_verification_algorithms,
         };
-        let accepts = |der: &CertificateDer<'_>| {
-            [Side::Client, Side::Server].map(|side| verifier.accepts(der, side, UnixTime::now()))
-        };
-        assert_eq!(
-            [&ca, &namesake, &expired_ca].map(|issuer| accepts(issuer.der())),
-            [[true; 2], [false; 2], [false; 2]]
-        );
+        let accepts = |der: &CertificateDer<'_>| verifier.accepts(der, UnixTime::now());
+        assert_eq!([&ca, &namesake, &expired_ca].map(|issuer| accepts(issuer.der())), [true, false, false]);
         for (case, params, issuer, expected) in [
-            ("valid", &plain, &ca, [true, true]),
-            ("for servers", &for_servers, &ca, [false, true]),
-            ("expired", &expired, &ca, [false, false]),
-            ("another key", &plain, &namesake, [false, false]),
-            ("expired issuer", &plain, &expired_ca, [false, false]),
-            ("issuer is no CA", &plain, &end_entity, [false, false]),
+            ("valid", &plain, &ca, true),
+            ("for servers", &for_servers, &ca, false),
+            ("expired", &expired, &ca, false),
+            ("another key", &plain, &namesake, false),
+            ("expired issuer", &plain, &expired_ca, false),
+            ("issuer is no CA", &plain, &end_entity, false),
         ] {
             let leaf = params.signed_by(&KeyPair::generate().unwrap(), issuer).unwrap();
             assert_eq!(accepts(leaf.der()), expected, "{case}");

@@ -7,15 +7,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use api_http::{Authorities, Verifier};
 use raft_node::Certificate;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerifier};
+use rustls::client::verify_server_name;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, ServerConfig, Side,
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, ServerConfig,
     SignatureScheme,
 };
 use tokio::sync::watch;
@@ -59,6 +60,7 @@ pub(crate) fn server(flags: &TlsFlags) -> Result<ServerConfig> {
         Some(ca) => Arc::new(ClientVerifier {
             chain: WebPkiClientVerifier::builder(Arc::new(roots(ca)?)).build()?,
             lenient: lenient_verifier(flags)?,
+            signatures: verifier(flags, None),
             revoked: flags.crl.as_deref().map(revoked_serials).transpose()?.unwrap_or_default(),
             allowed_names: flags.allowed_names.clone(),
             allowed_hosts: flags.allowed_hosts.clone(),
@@ -77,16 +79,17 @@ pub(crate) fn client(flags: &TlsFlags) -> Result<ClientConfig> {
     let provider = &flags.protocols.provider;
     let builder =
         ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(&flags.protocols.versions)?;
-    let roots = match &flags.ca {
-        Some(ca) => Some(roots(ca)?),
-        None if flags.self_signed_hosts.is_some() => None,
-        None => {
-            let mut system = RootCertStore::empty();
-            system.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            Some(system)
+    let authorities = match &flags.ca {
+        Some(ca) => {
+            let authorities = Authorities::new(read_certificates(ca)?);
+            ensure!(!authorities.is_empty(), "{} has no certificate", ca.display());
+            Some(authorities)
         }
+        // As in etcd, `--peer-auto-tls` encrypts and does not authenticate.
+        None if flags.self_signed_hosts.is_some() => None,
+        None => Some(Authorities::new(rustls_native_certs::load_native_certs().certs)),
     };
-    let verifier = PeerVerifier { roots, lenient: lenient_verifier(flags)? };
+    let verifier = verifier(flags, authorities);
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     Ok(match flags.outgoing_pair.as_ref().or(flags.pair.as_ref()).map(read_pair).transpose()? {
         Some((chain, key)) => builder.with_client_auth_cert(chain, key)?,
@@ -107,6 +110,11 @@ fn read_pair([certificate, key]: &[PathBuf; 2]) -> Result<(Vec<CertificateDer<'s
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     parse_file(path, |pem| Ok(CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>()?))
+}
+
+fn verifier(flags: &TlsFlags, authorities: Option<Authorities>) -> Verifier {
+    let algorithms = flags.protocols.provider.signature_verification_algorithms;
+    Verifier { authorities: authorities.map(Arc::new), algorithms, master_names: &[] }
 }
 
 fn lenient_verifier(flags: &TlsFlags) -> Result<LenientVerifier> {
@@ -165,6 +173,8 @@ pub(crate) async fn is_for_address(certificate: &CertificateDer<'_>, ip: IpAddr,
 struct ClientVerifier {
     chain: Arc<dyn ClientCertVerifier>,
     lenient: LenientVerifier,
+    /// Checks the handshake's signature, which is the same for clients and servers.
+    signatures: Verifier,
     revoked: Vec<String>,
     allowed_names: Vec<String>,
     allowed_hosts: Vec<String>,
@@ -178,7 +188,7 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let verify = || {
-            if !self.lenient.accepts(leaf, Side::Client, now) {
+            if !self.lenient.accepts(leaf, now) {
                 self.chain.verify_client_cert(leaf, intermediates, now)?;
             }
             let parse = |der: &CertificateDer<'_>| Certificate::parse(der).ok_or(CertificateError::BadEncoding);
@@ -209,7 +219,7 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.lenient.verify_tls12_signature(message, certificate, signature)
+        self.signatures.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -218,67 +228,11 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.lenient.verify_tls13_signature(message, certificate, signature)
+        self.signatures.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.chain.supported_verify_schemes()
-    }
-}
-
-/// Verifies the peer that this member connects to.
-#[derive(Debug)]
-struct PeerVerifier {
-    /// `None` accepts every certificate: as in etcd, `--peer-auto-tls` encrypts and does not authenticate.
-    roots: Option<RootCertStore>,
-    lenient: LenientVerifier,
-}
-
-impl ServerCertVerifier for PeerVerifier {
-    fn verify_server_cert(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        if let Some(roots) = &self.roots {
-            let parsed = ParsedCertificate::try_from(leaf)?;
-            if !self.lenient.accepts(leaf, Side::Server, now) {
-                verify_server_cert_signed_by_trust_anchor(
-                    &parsed,
-                    roots,
-                    intermediates,
-                    now,
-                    self.lenient.algorithms.all,
-                )?;
-            }
-            verify_server_name(&parsed, name)?;
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.lenient.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.lenient.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.lenient.algorithms.supported_schemes()
     }
 }
 
