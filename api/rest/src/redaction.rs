@@ -4,15 +4,15 @@
 
 use api_json::Value;
 use api_kinds::Kind;
+use api_kinds::core::secret::is_confidential;
 use api_schema::parse::ParseError;
 
 /// What stands in the place of a text, in Kubernetes' words.
 pub(crate) const REDACTED: &str = "<secret contents redacted>";
 /// What stands in the place of a value. It is valid base64, so a masked Secret has the faults of the real one and no others.
 const MASK: &str = "redacted";
-/// Fields of a Secret, a list, a Status and an operation of a JSON patch that hold no data.
-const PLAIN_FIELDS: [&str; 10] =
-    ["apiVersion", "kind", "type", "immutable", "status", "reason", "code", "op", "path", "from"];
+/// Fields of a Status and of an operation of a JSON patch that hold no data.
+const PLAIN_FIELDS: [&str; 6] = ["status", "reason", "code", "op", "path", "from"];
 
 /// A text that may quote an object of a kind.
 pub(crate) fn quote(kind: &Kind, text: impl ToString) -> String {
@@ -26,8 +26,7 @@ pub(crate) fn syntax(kind: &Kind, error: ParseError) -> ParseError {
     if kind.sealed { ParseError::Yaml(format!("invalid JSON or YAML: {REDACTED}")) } else { error }
 }
 
-/// Masks the values in a Secret, a list of them, or a patch of one. Keys, types and metadata stay, but for the values of
-/// annotations: kubectl, kapp and other tools keep a copy of the manifest there.
+/// Masks the confidential values in a Secret, a list of them, or a patch of one. Their keys stay.
 pub(crate) fn mask(document: &mut Value) {
     match document {
         Value::Array(items) => items.iter_mut().for_each(mask),
@@ -35,13 +34,22 @@ pub(crate) fn mask(document: &mut Value) {
             for (name, value) in fields.iter_mut() {
                 match name.as_str() {
                     "items" => mask(value),
-                    "metadata" => value.get_mut("annotations").into_iter().for_each(mask_all),
-                    name if PLAIN_FIELDS.contains(&name) => {}
+                    "metadata" => mask_metadata(value),
+                    name if PLAIN_FIELDS.contains(&name) || !is_confidential(&[name]) => {}
                     _ => mask_all(value),
                 }
             }
         }
         other => mask_all(other),
+    }
+}
+
+fn mask_metadata(metadata: &mut Value) {
+    let Some(fields) = metadata.as_object_mut() else { return };
+    for (name, value) in fields.iter_mut() {
+        if is_confidential(&["metadata", name.as_str()]) {
+            mask_all(value);
+        }
     }
 }
 

@@ -16,6 +16,16 @@ use base64::engine::general_purpose::STANDARD;
 use super::config_map::{DATA_BYTES_MAX, immutable_data, validate_binary_data};
 use crate::kind::{age, column};
 
+/// Whether the values below a path of field names stay out of audit events and diffs. Annotations do, because kubectl, kapp and
+/// other tools keep a copy of the manifest there. So do unknown fields, such as a misspelled `stringData`.
+pub fn is_confidential(path: &[&str]) -> bool {
+    match path {
+        ["metadata", field, ..] => *field == "annotations",
+        ["apiVersion" | "kind" | "type" | "immutable", ..] => false,
+        _ => true,
+    }
+}
+
 /// Secret.
 pub static SECRET: Kind = Kind {
     kind: "Secret",

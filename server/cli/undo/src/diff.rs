@@ -3,6 +3,7 @@
 //! Items of a list are matched by `name` where each has its own, as containers, ports and variables do. Other lists are one value.
 
 use api_json::{Map, Value};
+use api_kinds::core::secret::is_confidential;
 use api_types::View;
 use api_types::meta::ObjectMeta;
 
@@ -31,14 +32,13 @@ fn without_bookkeeping(object: &Value) -> Value {
     object
 }
 
-/// The lines that show an update: `- field: old` and `+ field: new`. The values of a Secret are left out, and so are
-/// those of its annotations, where tools keep copies.
+/// The lines that show an update: `- field: old` and `+ field: new`. The confidential values of a Secret are left out.
 pub fn lines(key: &Key, before: &Value, after: &Value, with_status: bool) -> Vec<String> {
     let [before, after] = [before, after].map(|it| if with_status { without_bookkeeping(it) } else { intent(it) });
     let mut lines = Vec::new();
     walk("", &before, &after, &mut |path, old, new| match (old.as_str(), new.as_str()) {
         _ if path.ends_with(LAST_APPLIED) => {}
-        _ if key.is("secrets") && (path.starts_with("data.") || path.starts_with("metadata.annotations.")) => {
+        _ if key.is("secrets") && is_confidential(&path.split('.').collect::<Vec<_>>()) => {
             lines.extend(sides(old, new).map(|(sign, _)| format!("{sign} {path}: (hidden)")));
         }
         (Some(old), Some(new)) if old.contains('\n') || new.contains('\n') => {
