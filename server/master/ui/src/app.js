@@ -31,6 +31,8 @@ async function route() {
   }
   document.title = view === "o" ? `${rest.at(-1)} · Trireme` : `${known?.[1] ?? "Trireme"} · Trireme`;
   main.replaceChildren();
+  // Only the view of the cluster keeps it current.
+  health.replaceChildren();
   try {
     if (view === "o") await object(main, signal, rest);
     else await (known ? known[2] : failing)(main, signal, view === "cluster" ? told : rest);

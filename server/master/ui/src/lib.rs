@@ -33,6 +33,7 @@ static FILES: &[File] = &[
     file!("chart.js", SCRIPT),
     file!("dom.js", SCRIPT),
     file!("namespace.js", SCRIPT),
+    file!("secrets.js", SCRIPT),
     file!("signin.js", SCRIPT),
     file!("signin.css", "text/css; charset=utf-8"),
     file!("yaml.js", SCRIPT),

@@ -3,6 +3,7 @@
 import { get, pause } from "./api.js";
 import { badge, h } from "./dom.js";
 import { currentNamespace, namespaceField } from "./namespace.js";
+import { withoutValues } from "./secrets.js";
 import { toText } from "./yaml.js";
 
 // One request reads at most this many changes.
@@ -22,17 +23,13 @@ export const historyOf = ({ group, resource, namespace, name }) =>
   `#/history/${[namespace || "-", group || "core", resource, name].map(encodeURIComponent).join("/")}`;
 
 // The lines of a version, without what the server keeps for itself, and without the values of a Secret.
-function linesOf(item, object, withStatus) {
+function linesOf(item, version, withStatus) {
+  const object = item.resource === "secrets" && !item.group ? withoutValues(version, item.previous) : version;
   const { managedFields, resourceVersion, generation, ...metadata } = object.metadata;
   const { "kubectl.kubernetes.io/last-applied-configuration": applied, ...annotations } = metadata.annotations || {};
   const shown = { ...object, metadata: { ...metadata, annotations } };
   if (!Object.keys(annotations).length) delete shown.metadata.annotations;
   if (!withStatus) delete shown.status;
-  if (item.resource === "secrets" && !item.group) for (const key of Object.keys(annotations)) annotations[key] = "hidden";
-  if (item.resource === "secrets" && !item.group && object.data) {
-    const mask = ([key, value]) => [key, object === item.object && value !== (item.previous.data?.[key] ?? value) ? "hidden and changed" : "hidden"];
-    shown.data = Object.fromEntries(Object.entries(object.data).map(mask));
-  }
   return toText(shown).split("\n");
 }
 
@@ -144,7 +141,7 @@ async function timeline(card, query, options, signal) {
       for (const item of page.items.reverse()) rows += add(list, item, options, false);
       if (page.items.length < PAGE / 2) width *= 2;
       until = since - 1;
-      if (until <= Number(page.oldestRevision)) return `${list.firstChild ? "" : "No earlier changes that you may see. "}The history begins at ${localTime(page.oldest)}.`;
+      if (until <= Number(page.oldestRevision)) return `${list.firstChild ? "" : "No earlier changes that you may see: that takes the verb “history” in a role. "}The history begins at ${localTime(page.oldest)}.`;
     }
     return null;
   };

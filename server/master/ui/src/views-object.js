@@ -2,6 +2,7 @@
 
 import { follow, get, getText } from "./api.js";
 import { age, badge, clock, h } from "./dom.js";
+import { withoutValues } from "./secrets.js";
 import { historyOf } from "./views-history.js";
 import { EVENTS, hrefOf, list, pathOf, PODS } from "./views-lists.js";
 import { render, toText } from "./yaml.js";
@@ -44,15 +45,6 @@ function logs(pod, signal) {
   if (pod.spec.nodeName) load();
   return h("section", { class: "card" }, h("h2", {}, "Log"),
     h("div", { class: "tools", onchange: load }, container, h("label", {}, previous, " Before the last restart"), h("button", { type: "button", onclick: load }, "Refresh")), text);
-}
-
-// `kubectl apply` and other tools repeat a Secret's values in annotations.
-function withoutValues(secret) {
-  const copy = structuredClone(secret);
-  for (const map of [copy.data, copy.metadata.annotations]) {
-    for (const key of Object.keys(map || {})) map[key] = "(hidden)";
-  }
-  return copy;
 }
 
 function facts(object) {

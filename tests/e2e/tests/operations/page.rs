@@ -73,6 +73,7 @@ fn check_pages(program: &str, cluster: &Cluster, leader: usize) -> Result<()> {
     let before = page.errors().len();
     lists(&mut page, cluster)?;
     one_pod(&mut page, cluster)?;
+    refused_pods(&mut page, cluster)?;
     timeline(&mut page, cluster, &proxy.address)?;
     assert_eq!(&page.errors()[before..], &[] as &[String]);
     by_token(&mut page, cluster)
@@ -136,6 +137,7 @@ fn as_tenant(page: &mut Browser, cluster: &Cluster) -> Result<()> {
     page.value("location.hash = '#/failing'")?;
     enter(page, "namespace", "shop")?;
     page.wait_for_text(&["Nothing is failing", "Not checked: masters, nodes"])?;
+    assert!(!page.text()?.contains("not allowed"));
     page.value("location.hash = '#/pods'")?;
     page.wait_for_text(&["web-", "Running"])?;
     click(page, "tr[data-href]")?;
@@ -271,6 +273,24 @@ fn one_pod(page: &mut Browser, cluster: &Cluster) -> Result<()> {
     page.wait_for("location.hash === '#/pods'")
 }
 
+/// Workloads whose pods admission refuses are failing, with the reason.
+fn refused_pods(page: &mut Browser, cluster: &Cluster) -> Result<()> {
+    for line in [
+        "label namespace default pod-security.kubernetes.io/enforce=restricted",
+        "create job refused --image=nginx",
+        "create deployment refused --image=nginx",
+    ] {
+        assert!(cluster.kubectl(&line.split(' ').collect::<Vec<_>>())?.status.success(), "{line}");
+    }
+    page.value("location.hash = '#/failing'")?;
+    for kind in ["jobs", "deployments"] {
+        page.wait_for(&format!(
+            "[...document.querySelectorAll('tr')].some((row) => /{kind}.refused.*violates PodSecurity/s.test(row.innerText))"
+        ))?;
+    }
+    Ok(())
+}
+
 /// The history of a namespace as it grows, then that of one object.
 fn timeline(page: &mut Browser, cluster: &Cluster, address: &str) -> Result<()> {
     let kubectl = |line: &str| -> Result<()> {
@@ -287,6 +307,7 @@ fn timeline(page: &mut Browser, cluster: &Cluster, address: &str) -> Result<()> 
     kubectl("set image deployment/web nginx=nginx:1.28")?;
     kubectl(r#"patch secret login -p {"data":{"password":"c3dvcmRmaXNo"}}"#)?;
     kubectl(r#"patch configmap settings -p {"data":{"currency":"USD"}}"#)?;
+    kubectl("annotate secret login copy=c3dvcmRmaXNo")?;
     kubectl("delete secret login")?;
     page.wait_for_text(&["nginx:1.27", "nginx:1.28", "hidden and changed", "currency: USD", "deleted"])?;
     save_screenshot(page, "timeline")?;
