@@ -6,9 +6,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use api_json::{Value, json};
 use api_kinds::selector::Selector;
-use api_types::View;
+use api_types::authorization::SelfSubjectAccessReview;
 use api_types::core::Event;
 use api_types::meta::ObjectMeta;
+use api_types::{View, typed};
 use futures::future::LocalBoxFuture;
 use jiff::Timestamp;
 use trireme_admin::kubeconfig::KubeconfigArgs;
@@ -107,10 +108,22 @@ async fn dispatch(args: &Args) -> Result<()> {
     ensure!(named.len() <= 1, "name one type or one object");
     let (key, resource) = named.pop().unwrap_or((Key::core("", namespace, ""), None));
     if args.at.is_none() {
+        if key.resource.is_empty() && lacks_history_verb(&cluster, namespace).await {
+            eprintln!("note: changes are shown only for resources on which a role gives you the verb \"history\"");
+        }
         return show_changes(&cluster, args, key).await;
     }
     let resource = resource.with_context(|| format!("the cluster had no resource type {} then", key.kind()))?;
     show_past(&cluster, args, &key, &format!("{root}{}", resource.path(namespace, &key.name))).await
+}
+
+/// Whether the user lacks the verb for some resources. A timeline leaves those out without an error.
+async fn lacks_history_verb(cluster: &Cluster, namespace: &str) -> bool {
+    let review = typed!(SelfSubjectAccessReview {
+        spec: { resource_attributes: { namespace, verb: "history", group: "*", resource: "*" } },
+    });
+    let answer = cluster.client.create("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review.json()).await;
+    answer.is_ok_and(|answer| SelfSubjectAccessReview::of(&answer).status().allowed() != Some(true))
 }
 
 async fn show_past(cluster: &Cluster, args: &Args, key: &Key, path: &str) -> Result<()> {
