@@ -27,6 +27,7 @@ use tokio::net::TcpSocket;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use trireme_master::Isolated;
+use trireme_pki::encryption::EncryptionConfig;
 use trireme_pki::keyring::Keyring;
 use trireme_pki::{CertificateAuthority, Subject, kubeconfig};
 
@@ -39,6 +40,14 @@ const NAME: &str = "copy";
 /// The flags of the report that the copy's master takes. The others name files, servers and users of the original.
 const CARRIED_FLAGS: [&str; 4] =
     ["--cluster-cidr=", "--controllers=", "--feature-gates=", "--service-cluster-ip-range="];
+/// The copy encrypts every object, because the source's API does not tell which of them the original encrypts.
+const ENCRYPTION: &str = "\
+apiVersion: apiserver.config.k8s.io/v1
+kind: EncryptionConfiguration
+resources: [{resources: ['*.*'], providers: [{aesgcm: {}}]}]
+";
+/// Where the copy's master reads [`ENCRYPTION`].
+const ENCRYPTION_FILE: &str = "encryption.yaml";
 /// Nodes that share a connection: each holds one of its streams for a watch.
 const NODES_PER_CLIENT: usize = 50;
 /// Between two looks at the controllers. They publish their queues twice a second.
@@ -67,7 +76,9 @@ impl Drop for StopOnDrop {
 pub(crate) async fn create(options: &Options, dir: &Path, port: u16) -> Result<(Report, Rehearsal)> {
     let is_empty = std::fs::read_dir(dir).map_or(true, |mut entries| entries.next().is_none());
     ensure!(is_empty, "{} is not empty: name a new directory for the copy", dir.display());
-    let (keyring, mut contents) = (Arc::new(Keyring::generate()?), Contents::default());
+    let encrypted = EncryptionConfig::parse(ENCRYPTION.as_bytes()).map_err(anyhow::Error::msg)?.resources;
+    let keyring = Arc::new(Keyring::generate()?.with_resources(encrypted));
+    let mut contents = Contents::default();
     let mut keep = |version| {
         contents.versions.push(version);
         Ok(())
@@ -114,6 +125,7 @@ impl Rehearsal {
         Box::pin(async move {
             let flags = std::fs::read_to_string(dir.join("flags"))
                 .with_context(|| format!("{} holds no copy", dir.display()))?;
+            trireme_pki::write_private(&dir.join(ENCRYPTION_FILE), ENCRYPTION.as_bytes())?;
             let tls = dir.join("tls");
             let authority = CertificateAuthority::open_or_generate(&tls.join("ca.crt"), &tls.join("ca.key"))?;
             authority.read_or_issue(&tls.join("apiserver"), &Subject::api_server(&[]))?;
@@ -218,6 +230,7 @@ fn master_args(dir: &Path, api: SocketAddr, peer: SocketAddr, carried: &str) -> 
         format!("--cluster-id={NAME}"),
         format!("--data-dir={}", dir.join("data").display()),
         format!("--tls-dir={}", dir.join("tls").display()),
+        format!("--encryption-provider-config={}", dir.join(ENCRYPTION_FILE).display()),
         format!("--api-listen={api}"),
         format!("--peer-listen={peer}"),
         format!("--member=1={NAME},{peer},{api}"),

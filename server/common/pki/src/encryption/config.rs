@@ -99,7 +99,8 @@ impl EncryptionConfig {
         has_only_secrets && self.active_plugin.is_none() && !self.needs_kms_v1
     }
 
-    fn parse(text: &[u8]) -> Result<Self, String> {
+    /// Checks the content of a file. An error never quotes a key.
+    pub fn parse(text: &[u8]) -> Result<Self, String> {
         // The parser's message may quote a key, so only its line number is shown.
         let without_quotes = |message: String| {
             let line =

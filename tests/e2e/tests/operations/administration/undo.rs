@@ -2,6 +2,8 @@
 
 #[path = "accidents.rs"]
 mod accidents;
+#[path = "markers.rs"]
+mod markers;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, ErrorKind};
@@ -278,8 +280,8 @@ fn changes_are_shown_and_undone_with_the_callers_rights() -> Result<()> {
         "trireme history --since 1h",
         &[&changed, r#"+ data.b: "\u001b[2J\u009b""#, "+ data.password: (hidden)", r"it \u001b happened"],
     );
-    assert!(!all.contains(['\x1b', '\u{9b}']) && !all.contains("managedFields"), "{all}");
-    assert!(!shell.says(&format!("trireme history {JANE}"), &[&changed]).contains("secrets/"));
+    assert!(!all.contains(['\x1b', '\u{9b}']) && !all.contains("managedFields") && !all.contains("note:"), "{all}");
+    assert!(!shell.says(&format!("trireme history {JANE}"), &[&changed, "the verb \"history\""]).contains("secrets/"));
     shell.says(&format!("! trireme history secret/login {JANE}"), &["403"]);
     shell.says(&format!("trireme history cm/settings --at {start}"), &["a: \"1\""]);
     assert!(
