@@ -70,7 +70,7 @@ pub(super) const ROWS: &[Row] = &[
     }),
 ];
 
-/// In an unordered list, an item of the second list replaces the one with its keys.
+/// In an unordered list, an item of the second list replaces the one with its keys, and the sum is unordered too.
 fn concatenate<'a>(first: &List<'a>, second: &List<'a>, meter: &mut Meter) -> Result<Val<'a>> {
     let all = first.iter().chain(second.iter());
     let Some(keys) = first.keys() else { return Ok(all.collect()) };
@@ -82,7 +82,7 @@ fn concatenate<'a>(first: &List<'a>, second: &List<'a>, meter: &mut Meter) -> Re
             None => items.push(item),
         }
     }
-    Ok(items.into_iter().collect())
+    Ok(Val::List(first.with_items(items)))
 }
 
 /// The index of the first equal item, or -1.

@@ -13,7 +13,12 @@ use crate::types::{DYN, Type};
 #[derive(Clone, Debug)]
 pub enum List<'a> {
     Json(&'a [Value], &'a Type),
-    Built { items: Arc<[Val<'a>]>, depth: usize },
+    Built {
+        items: Arc<[Val<'a>]>,
+        depth: u32,
+        /// The type says whether the order counts.
+        ty: &'a Type,
+    },
 }
 
 impl<'a> List<'a> {
@@ -37,14 +42,27 @@ impl<'a> List<'a> {
 
     /// The keys of a list whose order does not count: none in a set.
     pub(crate) fn keys(&self) -> Option<&'a [Text]> {
-        if let Self::Json(_, Type::List(_, keys)) = self { keys.as_deref() } else { None }
+        if let Type::List(_, keys) = self.ty() { keys.as_deref() } else { None }
+    }
+
+    /// A list of the same type with other items.
+    pub(crate) fn with_items(&self, items: Vec<Val<'a>>) -> Self {
+        Self::build(items.into(), self.ty())
+    }
+
+    fn build(items: Arc<[Val<'a>]>, ty: &'a Type) -> Self {
+        Self::Built { depth: 1 + items.iter().map(Val::depth).max().unwrap_or(0) as u32, items, ty }
+    }
+
+    fn ty(&self) -> &'a Type {
+        let (Self::Json(_, ty) | Self::Built { ty, .. }) = self;
+        ty
     }
 }
 
 impl<'a, T: Into<Val<'a>>> FromIterator<T> for Val<'a> {
     fn from_iter<I: IntoIterator<Item = T>>(items: I) -> Self {
-        let items: Arc<[Self]> = items.into_iter().map(Into::into).collect();
-        Self::List(List::Built { depth: 1 + items.iter().map(Self::depth).max().unwrap_or(0), items })
+        Self::List(List::build(items.into_iter().map(Into::into).collect(), &DYN))
     }
 }
 

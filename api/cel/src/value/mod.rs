@@ -173,7 +173,8 @@ impl<'a> Val<'a> {
     /// The levels of lists, maps and optionals that expressions built.
     pub(crate) fn depth(&self) -> usize {
         match self {
-            Self::List(List::Built { depth, .. }) | Self::Map(Map::Built { depth, .. }) => *depth,
+            Self::List(List::Built { depth, .. }) => *depth as usize,
+            Self::Map(Map::Built { depth, .. }) => *depth,
             Self::Optional(Some(value)) => 1 + value.depth(),
             _ => 0,
         }
