@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use api_kinds::Kind;
 use api_kinds::networking::ingress_class::INGRESS_CLASS;
-use api_kinds::storage::storage_class::STORAGE_CLASS;
+use api_kinds::storage::storage_class::{IS_DEFAULT, STORAGE_CLASS};
 use api_types::View;
 use api_types::core::PersistentVolumeClaim;
 use api_types::meta::PartialObjectMetadata;
@@ -19,10 +19,9 @@ pub(super) const INGRESS: Plugin =
     Plugin { mutate: mutating!(mutate_ingress), ..Plugin::new("DefaultIngressClass", &["Ingress"]) };
 
 fn mutate_claim(review: &mut Review<'_>, claim: &mut PersistentVolumeClaim) -> Result<(), Refusal> {
-    let marks = ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
     if review.creates()
         && storage_class(claim).is_none()
-        && let Some(name) = default_name(review, &STORAGE_CLASS, &marks)
+        && let Some(name) = default_name(review, &STORAGE_CLASS, &IS_DEFAULT)
     {
         claim.spec_mut().set_storage_class_name(name);
     }

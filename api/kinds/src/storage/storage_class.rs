@@ -1,9 +1,11 @@
 //! StorageClass (storage.k8s.io/v1).
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::Value;
 use api_types::core::{PersistentVolumeReclaimPolicy, TopologySelectorLabelRequirement, TopologySelectorTerm};
+use api_types::meta::ObjectMeta;
 use api_types::storage::{StorageClass, VolumeBindingMode};
 use api_types::{ListOf, MapOf, View};
 
@@ -35,8 +37,7 @@ pub static STORAGE_CLASS: Kind = Kind {
     },
     name_cell: Some(|object| {
         let metadata = StorageClass::of(object).metadata();
-        let is_default = metadata.annotations().at("storageclass.kubernetes.io/is-default-class") == "true";
-        if is_default { format!("{} (default)", metadata.name()) } else { metadata.name().to_owned() }
+        if is_marked_default(metadata) { format!("{} (default)", metadata.name()) } else { metadata.name().to_owned() }
     }),
     columns: &[
         column("Provisioner"),
@@ -52,6 +53,21 @@ pub static STORAGE_CLASS: Kind = Kind {
 
 const PARAMETERS_MAX: usize = 512;
 const PARAMETERS_BYTES_MAX: usize = 256 * 1024;
+
+/// The annotations that mark a class as the default.
+pub const IS_DEFAULT: [&str; 2] =
+    ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
+
+fn is_marked_default(class: &ObjectMeta) -> bool {
+    IS_DEFAULT.iter().any(|mark| class.annotations().at(mark) == "true")
+}
+
+/// The name of the default class that is in effect: the newest marked one, and of equally new ones the first.
+pub fn effective_default(classes: impl Iterator<Item = StorageClass>) -> Option<String> {
+    let marked = classes.filter(|class| is_marked_default(class.metadata()));
+    let newest = marked.min_by_key(|class| Reverse(class.metadata().creation_timestamp().us()))?;
+    Some(newest.metadata().name().to_owned())
+}
 
 /// Labels of nodes that were replaced, where volumes are to be reachable from.
 fn warnings(class: Cursor<'_, StorageClass>) -> Vec<String> {

@@ -2,7 +2,10 @@
 
 use api_crd::CustomVersion;
 use api_json::{Map, Value, json};
+use api_kinds::storage::storage_class::{STORAGE_CLASS, effective_default};
 use api_kinds::{Column, Kind};
+use api_types::View;
+use api_types::storage::StorageClass;
 use bytes::Bytes;
 
 use crate::Status;
@@ -76,11 +79,22 @@ impl Form {
 pub(crate) struct TablePrinter {
     kind: &'static Kind,
     custom: Option<CustomVersion>,
+    /// In a list of StorageClasses, the only one that is shown as the default.
+    default_class: Option<String>,
 }
 
 impl TablePrinter {
     pub(crate) fn of(context: &Context) -> Self {
-        Self { kind: context.kind, custom: context.custom().cloned() }
+        Self { kind: context.kind, custom: context.custom().cloned(), default_class: None }
+    }
+
+    /// The printer of a list. It reads the objects only if a row depends on the others.
+    pub(crate) fn of_list(context: &Context, objects: impl Iterator<Item = Value>) -> Self {
+        let mut printer = Self::of(context);
+        if context.kind.is(&STORAGE_CLASS) {
+            printer.default_class = effective_default(objects.map(StorageClass::from_json));
+        }
+        printer
     }
 
     /// A Table of rows. `columns` says whether definitions are sent (in a watch, only with the first event).
@@ -106,10 +120,16 @@ impl TablePrinter {
 
     /// One row.
     pub(crate) fn row(&self, options: TableOptions, object: Value, now_us: i64) -> Value {
-        let cells = match &self.custom {
+        let mut cells = match &self.custom {
             Some(version) => version.printer().cells(&object, now_us),
             None => self.kind.table_cells(&object, now_us),
         };
+        if let Some(default) = &self.default_class {
+            let name = StorageClass::of(&object).metadata().name();
+            if name != default {
+                cells[0] = name.into();
+            }
+        }
         let carried = match options.include {
             IncludeObject::None => Value::Null,
             IncludeObject::Metadata => {

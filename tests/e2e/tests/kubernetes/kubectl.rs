@@ -231,3 +231,24 @@ async fn kubectl_works_as_with_kubernetes() {
     ok(&cluster, &["delete", "namespace", "shop", "--timeout=30s"]);
     refused(&cluster, &["get", "configmap", "settings", "-n", "shop"], "not found");
 }
+
+#[test]
+fn only_the_storage_class_in_effect_is_shown_as_default() -> anyhow::Result<()> {
+    if tests_skip::lacks(&["kubectl"]) {
+        return Ok(());
+    }
+    let cluster = Cluster::up(1, 0)?;
+    let file = cluster.dir().join("class").display().to_string();
+    // The newer class is also the first by name, which decides within a second.
+    for (name, group) in [("old", "storageclass"), ("new", "storageclass.beta")] {
+        let metadata = format!("{{name: {name}, annotations: {{{group}.kubernetes.io/is-default-class: 'true'}}}}");
+        std::fs::write(
+            &file,
+            format!("apiVersion: storage.k8s.io/v1\nkind: StorageClass\nprovisioner: p\nmetadata: {metadata}"),
+        )?;
+        assert!(cluster.kubectl(&["create", "--validate=false", "-f", &file])?.status.success());
+        let table = String::from_utf8(cluster.kubectl(&["get", "storageclasses"])?.stdout)?;
+        assert!(table.contains(&format!("{name} (default)")) && table.matches("(default)").count() == 1, "{table}");
+    }
+    Ok(())
+}

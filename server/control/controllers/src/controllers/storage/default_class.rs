@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use api_kinds::storage::storage_class::IS_DEFAULT;
 use api_types::core::{Node, PersistentVolumeReclaimPolicy};
 use api_types::storage::{StorageClass, VolumeBindingMode};
 use api_types::typed;
@@ -10,10 +11,6 @@ use super::local_path;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("default-storageclass-controller", wakes, reconcile);
-
-/// The annotations that make a class the default.
-const IS_DEFAULT: [&str; 2] =
-    ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
 
 /// The name of the default class; of several, the newest.
 pub(super) fn find(view: &View) -> Option<&str> {
