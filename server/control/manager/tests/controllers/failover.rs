@@ -123,7 +123,7 @@ fn a_pod_with_a_finalizer_fails_as_disrupted() {
 }
 
 #[test]
-fn a_mounted_volume_follows_the_replacement() {
+fn a_mounted_volume_follows_if_its_driver_revokes_access() {
     let cluster = new_cluster();
     let managed =
         json!({"metadata": {"annotations": {"volumes.kubernetes.io/controller-managed-attach-detach": "true"}}});
@@ -138,6 +138,11 @@ fn a_mounted_volume_follows_the_replacement() {
     cluster.pass(12);
     assert_eq!(attached_to(), "a");
     add_pod(&cluster, "db", "15s", "b", mounting());
+    assert_eq!(attached_to(), "a");
+    cluster.create("csidrivers/csi.example.com", json!({"spec": {}}));
+    assert_eq!(attached_to(), "a");
+    let revoking = json!({"metadata": {"annotations": {"trireme.io/detach-revokes-access": "true"}}});
+    cluster.patch("csidrivers/csi.example.com", revoking);
     assert_eq!(attached_to(), "b");
 }
 

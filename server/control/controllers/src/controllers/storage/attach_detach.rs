@@ -34,6 +34,8 @@ pub(crate) static NODE_STATUS: Controller =
 
 /// The annotation with which a kubelet leaves attaching to this controller.
 const MANAGED: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
+/// The annotation of a CSIDriver whose storage refuses a node's writes once the volume is detached from it.
+const DETACH_REVOKES_ACCESS: &str = "trireme.io/detach-revokes-access";
 /// How long a node that is not ready gets to unmount a volume (`ReconcilerMaxWaitForUnmountDuration`).
 const UNMOUNT_TIMEOUT_US: i64 = 360_000_000;
 
@@ -77,6 +79,13 @@ impl<'a> CsiVolume<'a> {
 
     fn is_shareable(self) -> bool {
         self.object.spec().access_modes().iter().any(|mode| matches!(mode, Some(ReadWriteMany | ReadOnlyMany)))
+    }
+
+    /// Whether it may leave a fenced node without an unmount. That node's kernel can still write cached pages.
+    fn follows_failover(self, view: &'a View) -> bool {
+        let driver = view.find_named::<CSIDriver>(self.driver);
+        driver.is_some_and(|driver| driver.annotation(DETACH_REVOKES_ACCESS) == Some("true"))
+            && self.users(view).iter().any(|pod| pod.failover.is_some())
     }
 
     /// The pods that need it attached.
@@ -167,7 +176,7 @@ fn detach<'a>(
         let is_due = view.find_named::<Node>(name).is_none_or(|node| {
             let is_unmounted = !volume.is_mounted_on(node) && !volume.is_reported_on(node);
             let is_given_up = left_us <= 0 && !node.status().conditions().is_true("Ready") && !node.is_suspected();
-            let is_failed_over = node.is_lease_expired() && volume.users(view).iter().any(|pod| pod.failover.is_some());
+            let is_failed_over = node.is_lease_expired() && volume.follows_failover(view);
             is_managed(node) && (is_unmounted || is_given_up || is_failed_over || node.is_out_of_service())
         });
         waiting.insert(name.to_owned(), since_us);
