@@ -23,10 +23,11 @@ const IMAGE_PERIOD: Duration = Duration::from_secs(120);
 
 pub async fn run(context: Arc<Context>) {
     let (mut collections, mut unused) = (tokio::time::interval(IMAGE_PERIOD), Vec::new());
+    let mut timers = deleted_volumes::DeletionTimers::default();
     loop {
         let outcome = tokio::select! {
             _ = collections.tick() => collect_images(&context, &mut unused).await,
-            () = tokio::time::sleep(PERIOD) => rotate_logs(&context).await.and(deleted_volumes::collect(&context).await),
+            () = tokio::time::sleep(PERIOD) => rotate_logs(&context).await.and(deleted_volumes::collect(&context, &mut timers).await),
         };
         if let Err(error) = outcome {
             tracing::warn!("housekeeping: {error:#}");
