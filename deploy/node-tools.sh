@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# node-tools.sh FOLDER [ARCHITECTURE]: unpacks containerd, runc and nft from the distribution's packages; FOLDER/bin is for PATH.
+# node-tools.sh FOLDER [ARCHITECTURE] [RELEASE]: unpacks containerd, runc and nft from the distribution's packages; FOLDER/bin is for PATH.
 # Nothing is installed and no service is started, so the machine's own containerd and docker stay as they are.
+# With RELEASE, containerd comes from that release of Debian.
 set -euo pipefail
 folder=$(realpath -m "$1")
 [ -d "$folder/bin" ] && exit
@@ -20,6 +21,18 @@ if [ -n "${2:-}" ] && [ "$2" != "$(dpkg --print-architecture)" ]; then
 fi
 download() { "${apt[@]}" download "${packages[@]}"; }
 download 2>/dev/null || { "${apt[@]}" update && download; }
+if [ -n "${3:-}" ]; then
+  # shellcheck disable=SC2016
+  mirror=$("${apt[@]}" indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
+  [ -n "$mirror" ] || { echo "containerd comes from Debian $3, but apt has no list of Debian's packages" >&2; exit 1; }
+  mkdir -p newer/lists/partial
+  echo "deb $mirror $3 main" >newer/sources.list
+  apt+=(-o Dir::Etc::SourceList="$work/newer/sources.list" -o Dir::Etc::SourceParts=- -o Dir::State::Lists="$work/newer/lists"
+    -o Dir::Cache="$work/newer")
+  rm containerd_*.deb
+  "${apt[@]}" update
+  "${apt[@]}" download containerd
+fi
 mkdir -p bin "$folder/lib" "$folder/licenses"
 for package in *.deb; do dpkg-deb -x "$package" unpacked; dpkg-deb --show "$package"; done >"$folder/licenses/packages"
 for file in unpacked/usr/share/doc/*/copyright; do cp "$file" "$folder/licenses/$(basename "${file%/*}")"; done

@@ -28,6 +28,8 @@ TIME_S = int(os.environ.get("SOURCE_DATE_EPOCH", "0"))
 IMAGE_USER = 65532
 # Where the package and the images have the licence notices.
 NOTICES = "usr/share/doc/trireme/NOTICES"
+# The Debian release of the offline archive's containerd. Debian 12's denies containers Unix sockets under a recent AppArmor.
+CONTAINERD_RELEASE = "forky"
 PARTS = ["deb", "offline", "images"]
 CONTROL = """Package: trireme
 Version: {version}
@@ -156,16 +158,17 @@ def main() -> None:
         if "deb" in args.only:
             package = args.out / f"trireme_{VERSION}_{architecture}.deb"
             make_deb(binary, notices, (args.native or binary).resolve(), architecture, work / "deb", package)
-        if {"offline", "images"} & set(args.only):
-            run(TREE / "deploy/node-tools.sh", offline / "runtime", architecture)
         if "offline" in args.only:
+            run(TREE / "deploy/node-tools.sh", offline / "runtime", architecture, CONTAINERD_RELEASE)
             place(binary, offline / "trireme")
             place(TREE / "LICENSE", offline / "LICENSE")
             place(notices, offline / "NOTICES")
             pack(offline, args.out / f"{name}-offline.tar.gz", top=f"trireme-{VERSION}")
         if "images" in args.only:
             # A node's image has this machine's shell and libraries.
-            runtime = offline / "runtime" if is_native else None
+            runtime = work / "runtime" if is_native else None
+            if runtime:
+                run(TREE / "deploy/node-tools.sh", runtime)
             make_images(binary, notices, runtime, architecture, work / "images", args.out / f"{name}-images.tar.gz")
     finish(args.out, os.environ.get("TRIREME_RELEASE_URL", ""))
 
