@@ -1,4 +1,4 @@
-"""The three libraries compete for one lock, while masters fail and holders are paused for longer than their TTL."""
+"""The three libraries compete for one lock, while masters fail and holders are paused for less and for more than their TTL."""
 
 import itertools
 import json
@@ -19,8 +19,11 @@ from packages import LANGUAGES
 # About a hundred faults.
 SECONDS = 150
 TTL_SECONDS = 5
-# Each pause of a holder blocks the lock for a TTL.
-PAUSE_PROBABILITY = 0.05
+# A session survives the short pause, and never the long one.
+SHORT_PAUSE_SECONDS = TTL_SECONDS * 0.6
+LONG_PAUSE_SECONDS = TTL_SECONDS * 1.5
+# Most holders are not paused, because each pause blocks the lock.
+PAUSE_PERCENTAGES = {0.0: 80, SHORT_PAUSE_SECONDS: 15, LONG_PAUSE_SECONDS: 5}
 
 
 @dataclass
@@ -34,7 +37,7 @@ class Hold:
     fenced_writes: int = 0
 
 
-def hold_lock(driver: Driver, hold: Hold, pauses: bool) -> None:
+def hold_lock(driver: Driver, hold: Hold, pause_seconds: float) -> None:
     for _ in range(random.randint(1, 10)):
         asked = time.monotonic()
         if driver("alive") == "true":
@@ -43,11 +46,22 @@ def hold_lock(driver: Driver, hold: Hold, pauses: bool) -> None:
         hold.fenced_writes += driver("guarded-put", f"/writes/{hold.token}/{asked}") == "false"
         time.sleep(POLL_SECONDS)
 
-    if pauses:
+    if pause_seconds:
         driver.process.send_signal(signal.SIGSTOP)
-        time.sleep(TTL_SECONDS * 1.5)
+        time.sleep(pause_seconds)
+        # The holder answers before a renewal can tell it of a lease that ended early.
+        asked = time.monotonic()
+        driver.send("alive")
         driver.process.send_signal(signal.SIGCONT)
-        hold_lock(driver, hold, pauses=False)
+        if driver.receive() == "true":
+            hold.ended = asked
+        hold_lock(driver, hold, pause_seconds=0)
+
+
+def choose_pause(hold_number: int) -> float:
+    if hold_number == 2:
+        return LONG_PAUSE_SECONDS
+    return random.choices(list(PAUSE_PERCENTAGES), list(PAUSE_PERCENTAGES.values()))[0]
 
 
 def compete(language: str) -> list[Hold]:
@@ -62,7 +76,7 @@ def compete(language: str) -> list[Hold]:
             while time.monotonic() < end and (token := driver("lock", "/lock")).isdigit():
                 now = time.monotonic()
                 holds.append(Hold(language, int(token), now, now))
-                hold_lock(driver, holds[-1], pauses=len(holds) == 2 or random.random() < PAUSE_PROBABILITY)
+                hold_lock(driver, holds[-1], choose_pause(len(holds)))
                 driver("release")
             driver("close")
     return holds
