@@ -5,6 +5,8 @@ services:
     # As in etcd's image: root owns the data that it wrote, and the command names the program.
     user: "0"
     entrypoint: []
+    # etcd's image keeps its data here unless --data-dir is an absolute path.
+    working_dir: /var/lib/etcd
     healthcheck:
       test: ["CMD", "/trireme", "health", "--etcd=127.0.0.1:2379"]
       interval: 2s

@@ -41,5 +41,10 @@ if [ -n "$key" ]; then flags+=(--recovery-key=-); elif [ -n "$default_key" ]; th
 exec <"${key:-/dev/null}"
 
 cd "$(dirname "$0")/../.."
-"${compose[@]}" -f docker-compose.yml -f deploy/docker/restore.yml run "${options[@]}" restore "$backups" "${flags[@]}"
+files=(-f docker-compose.yml -f deploy/docker/restore.yml)
+# -f replaces COMPOSE_FILE, and both commands must describe the same network.
+case ${COMPOSE_FILE:-$(grep -s '^COMPOSE_FILE=' .env)} in
+  *reserved-addresses.yml*) files+=(-f deploy/docker/reserved-addresses.yml) ;;
+esac
+"${compose[@]}" "${files[@]}" run "${options[@]}" restore "$backups" "${flags[@]}"
 "${compose[@]}" up -d

@@ -92,6 +92,17 @@ def in_etcds_place() -> None:
     assert etcdctl("get", "writer").split() == ["writer", "etcd"]
     container = service("ps", "--quiet").strip()
     wait_for("the health check", lambda: run("docker", "inspect", "--format={{.State.Health.Status}}", container) == "healthy\n")
+    service("stop")
+
+    # Without --data-dir, the data are where etcd's image has them.
+    etcd = start("etcd", "etcd", "--data-dir=volume/default.etcd")
+    etcdctl("put", "writer", "default")
+    etcd.terminate()
+    etcd.wait()
+    flags = ["--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=http://etcd:2379"]
+    service("run", "-d", "--name=plain", "--service-ports", f"--volume={Path.cwd()}/volume:/var/lib/etcd", "etcd", "etcd", *flags)
+    assert etcdctl("get", "writer").split() == ["writer", "default"]
+    run("docker", "rm", "--force", "plain")
     service("down", "--volumes")
 
 
@@ -155,7 +166,16 @@ def three_and_five_masters() -> None:
 
 
 def users_containers() -> None:
-    """With internal-etcd.yml the member list names addresses that they reach."""
+    """They get no master's address, and the member list names addresses that they reach."""
+    compose("--profile=five", "down")
+    os.environ["COMPOSE_FILE"] += f":{TREE}/deploy/docker/reserved-addresses.yml"
+    compose("--profile=five", "up", "-d")
+    compose("kill", "m1")
+    # Without the reservation, these would fill the addresses up to m1's.
+    others = [run("docker", "run", "-d", "--network=test_trireme", "trireme:dev", "etcd").strip() for _ in range(10)]
+    compose("start", "m1")
+    run("docker", "rm", "--force", *others)
+
     run("docker", "run", "-d", "--name=app", "--network=test_trireme", "trireme:dev", "etcd")
     app = json.loads(run("docker", "inspect", "app"))[0]
     os.environ["COMPOSE_FILE"] += f":{TREE}/deploy/docker/internal-etcd.yml"
