@@ -1,7 +1,7 @@
 //! Entries: one version of a key in memory, shared by all readers and watchers.
 
 pub(crate) mod delta;
-mod managed_fields;
+pub(crate) mod managed_fields;
 mod siblings;
 
 use std::any::Any;

@@ -1,5 +1,7 @@
 //! The Store trait: the replicated store as the layers above see it, without anything of Raft.
 
+pub mod derived_size;
+mod json_weight;
 pub mod memory_budget;
 
 use std::future::Future;

@@ -21,7 +21,7 @@ impl Entry {
 
 /// The field with the comma before it, found without parsing. In JSON, a quote between a comma and a letter opens a string, so
 /// the punctuation before it is in none.
-fn find(json: &[u8]) -> Option<Range<usize>> {
+pub(crate) fn find(json: &[u8]) -> Option<Range<usize>> {
     static FIELD: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#","managedFields":["#));
     let start = FIELD.find(json)?;
     let items = start + FIELD.needle().len();

@@ -3,6 +3,7 @@
 //! Every member holds all live entries in memory. The size counts their bytes and not the process's, so it is equal on all members
 //! and falls with each deletion. The proposer checks the budget; apply does not.
 
+use crate::store::derived_size::derived_bytes;
 use crate::store::{RefusalReason, WriteRefusal};
 use crate::txn::{Op, Txn};
 use crate::{Action, Command, Entry, Expect, ObjectCommand, Payload, Snapshot};
@@ -39,7 +40,19 @@ pub fn default_budget(memory_bytes: u64) -> u64 {
 
 /// What an entry counts. Bytes shared with siblings count in full, which leaves room for the controllers' caches.
 pub fn entry_bytes(entry: &Entry) -> u64 {
-    (entry.key.len() + entry.value_len()) as u64 + OVERHEAD_BYTES
+    let derived = if entry.spliced().is_some() { derived_bytes(&entry.key, &entry.value()) } else { 0 };
+    (entry.key.len() + entry.value_len()) as u64 + OVERHEAD_BYTES + derived
+}
+
+/// The growth of an object's derived data, as the bytes of JSON that usually cause as much. Without it, an update of the same
+/// length could turn one long string into thousands of fields.
+fn derived_growth(old: &Entry, new: &Payload) -> usize {
+    /// Short labels have about this ratio.
+    const DERIVED_PER_STORED_BYTE: u64 = 16;
+    let Payload::Object { json, .. } = new else { return 0 };
+    let size = |json: &[u8]| json.len() as u64 + derived_bytes(&old.key, json);
+    let growth = size(json).saturating_sub(size(&old.proposed()));
+    (growth / DERIVED_PER_STORED_BYTE) as usize
 }
 
 impl MemoryUsage {
@@ -89,7 +102,7 @@ impl MemoryUsage {
         let Action::Put(new) = &write.action else { return true };
         let Some(old) = state.get(&write.key) else { return is_system_object(write) };
         let old_bytes = old.value_len() - old.spliced().map_or(0, |version| version.range().len());
-        let growth = new.len().saturating_sub(old_bytes);
+        let growth = new.len().saturating_sub(old_bytes).max(derived_growth(old, new));
         // A create of an object that exists gets its usual answer.
         if growth <= self.tolerated_growth() || write.expect == Expect::Absent {
             return true;
