@@ -140,6 +140,14 @@ impl Client {
         self.call(Method::GET, path, "", Bytes::new()).await
     }
 
+    /// GET of a document that is no JSON.
+    ///
+    /// # Errors
+    /// As [`Client::get`].
+    pub async fn get_bytes(&self, path: &str) -> Result<Bytes, Error> {
+        self.call_for_bytes(Method::GET, path, "", Bytes::new()).await
+    }
+
     /// POST.
     ///
     /// # Errors
@@ -231,13 +239,17 @@ impl Client {
     }
 
     async fn call(&self, method: Method, path: &str, kind: &str, body: Bytes) -> Result<Value, Error> {
+        let body = self.call_for_bytes(method, path, kind, body).await?;
+        api_json::from_slice(&body).map_err(|error| Error::Malformed(error.to_string()))
+    }
+
+    async fn call_for_bytes(&self, method: Method, path: &str, kind: &str, body: Bytes) -> Result<Bytes, Error> {
         let answer = async {
             let (response, _) = self.exchange(method, path, kind, body).await?;
             if !response.status().is_success() {
                 return Err(refusal(response).await);
             }
-            let body = response.into_body().collect().await.map_err(Error::broken)?.to_bytes();
-            api_json::from_slice(&body).map_err(|error| Error::Malformed(error.to_string()))
+            Ok(response.into_body().collect().await.map_err(Error::broken)?.to_bytes())
         };
         let Ok(outcome) = tokio::time::timeout(ANSWER_LIMIT, answer).await else {
             self.disconnect().await;
