@@ -9,6 +9,7 @@
 //! - An update that changes nothing is valid, whatever the schema has become, unless a transition rule forbids it (KEP-4008).
 //! - Time and memory are bounded for every schema and object; `docs/reference/custom-resources.md` has the limits.
 
+mod compiled_size;
 pub mod conversion;
 mod custom_schema;
 mod definition;
@@ -26,4 +27,4 @@ mod tests;
 pub use custom_schema::{CustomSchema, name_from_status};
 pub use definition::{schema_warnings, validate_schemas};
 pub use printer::Printer;
-pub use resource::{CustomResource, CustomVersion};
+pub use resource::{CustomResource, CustomVersion, ParsedDefinition};

@@ -3,9 +3,41 @@
 use api_json::{Map, Value, json};
 use api_kinds::Kind;
 use api_kinds::path::{has, is_true, items, remove};
-use api_schema::openapi::{Dialect, list_schema_name, standard_properties};
+use api_schema::openapi::{
+    Dialect, SwaggerFragment, list_schema_name, members, standard_properties, swagger_paths, v3_paths,
+};
+use bytes::Bytes;
 
 const PRESERVES: &str = "x-kubernetes-preserve-unknown-fields";
+
+/// What one version of a custom resource adds to a gap in a document's outline.
+#[derive(Clone, Copy)]
+pub enum Section {
+    /// Its paths in `/openapi/v2`.
+    V2Paths,
+    /// Its definitions there.
+    V2Schemas,
+    /// Both in protobuf.
+    V2Protobuf,
+    /// Its paths in the v3 document of its group version.
+    V3Paths,
+    /// Its schemas there.
+    V3Schemas,
+}
+
+impl Section {
+    pub(crate) const COUNT: usize = Self::V3Schemas as usize + 1;
+
+    pub(crate) fn write(self, kind: &Kind, source: impl FnOnce() -> Value) -> Bytes {
+        match self {
+            Self::V2Paths => swagger_paths(kind),
+            Self::V2Schemas => members(&schemas(kind, &source(), Dialect::V2).into()),
+            Self::V2Protobuf => SwaggerFragment::of_custom(kind, schemas(kind, &source(), Dialect::V2)).protobuf(),
+            Self::V3Paths => v3_paths(kind),
+            Self::V3Schemas => members(&schemas(kind, &source(), Dialect::V3).into()),
+        }
+    }
+}
 
 /// The schemas of a kind and of its list by name, from its `openAPIV3Schema`.
 pub fn schemas(kind: &Kind, source: &Value, dialect: Dialect) -> Map {

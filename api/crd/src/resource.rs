@@ -2,29 +2,36 @@
 
 use std::sync::{Arc, OnceLock};
 
-use api_json::{Map, Value};
+use api_cache::Slot;
+use api_json::Value;
 use api_kinds::apiextensions::{Crd, CrdVersion, ScalePaths};
 use api_kinds::{Causes, Kind, version};
-use api_schema::openapi::{Dialect, SwaggerFragment};
 use bytes::Bytes;
 
-use crate::{CustomSchema, Printer, nesting, openapi, scale};
+use crate::compiled_size::{compiled_bytes, printer_bytes};
+use crate::openapi::Section;
+use crate::{CustomSchema, Printer, nesting, scale};
 
-/// An established definition. Only its names are read at first; every other part is compiled when a request needs it.
-pub struct CustomResource {
+/// What is kept of an established definition: its names. Every other part is compiled when a request needs it, and cached.
+pub struct ParsedDefinition {
     crd: Crd,
     revision: u64,
-    json: Bytes,
     /// In the order of the definition's versions.
-    versions: Vec<Compiled>,
+    versions: Box<[Compiled]>,
     storage_index: usize,
 }
 
 struct Compiled {
     kind: &'static Kind,
-    schema: OnceLock<Box<CustomSchema>>,
-    printer: OnceLock<Printer>,
-    swagger: OnceLock<Box<SwaggerFragment>>,
+    schema: Slot<CustomSchema>,
+    printer: Slot<Printer>,
+    openapi: [Slot<Bytes>; Section::COUNT],
+}
+
+/// A definition with access to its stored JSON, from which evicted parts are compiled again.
+pub struct CustomResource {
+    parsed: Arc<ParsedDefinition>,
+    json: Box<dyn Fn() -> Bytes + Send + Sync>,
 }
 
 /// One version of a custom resource. A request holds it to its end, whatever becomes of the definition.
@@ -32,33 +39,42 @@ struct Compiled {
 pub struct CustomVersion {
     resource: Arc<CustomResource>,
     index: usize,
+    /// Held from its first use on, so that no eviction makes a request compile it twice.
+    schema: OnceLock<Arc<CustomSchema>>,
 }
 
-impl CustomResource {
+impl ParsedDefinition {
     /// Reads a stored definition; `None` unless it is established.
-    pub fn read(json: Bytes, revision: u64) -> Option<Arc<Self>> {
-        let crd = Crd::parse(&json)?;
+    pub fn read(json: &[u8], revision: u64) -> Option<Arc<Self>> {
+        let crd = Crd::parse(json)?;
         let compiled =
-            |kind| Compiled { kind, schema: OnceLock::new(), printer: OnceLock::new(), swagger: OnceLock::new() };
+            |kind| Compiled { kind, schema: Slot::default(), printer: Slot::default(), openapi: Default::default() };
         let versions =
             crd.spec.versions.iter().map(|version| crd.kind(&version.name).map(compiled)).collect::<Option<_>>()?;
         let storage_index = crd.spec.versions.iter().position(|version| version.storage)?;
-        Some(Arc::new(Self { crd, revision, json, versions, storage_index }))
+        Some(Arc::new(Self { crd, revision, versions, storage_index }))
+    }
+}
+
+impl CustomResource {
+    /// The resource of a definition. `json` returns what that was read from.
+    pub fn new(parsed: Arc<ParsedDefinition>, json: impl Fn() -> Bytes + Send + Sync + 'static) -> Arc<Self> {
+        Arc::new(Self { parsed, json: Box::new(json) })
     }
 
     /// The definition without its schemas.
     pub fn crd(&self) -> &Crd {
-        &self.crd
+        &self.parsed.crd
     }
 
     /// The revision of the definition.
     pub fn revision(&self) -> u64 {
-        self.revision
+        self.parsed.revision
     }
 
     /// All versions, served or not.
     pub fn versions(self: &Arc<Self>) -> impl Iterator<Item = CustomVersion> {
-        (0..self.versions.len()).map(|index| CustomVersion { resource: self.clone(), index })
+        (0..self.parsed.versions.len()).map(|index| self.version(index))
     }
 
     /// The versions that have routes.
@@ -68,16 +84,20 @@ impl CustomResource {
 
     /// The version in which objects are written.
     pub fn storage(self: &Arc<Self>) -> CustomVersion {
-        CustomVersion { resource: self.clone(), index: self.storage_index }
+        self.version(self.parsed.storage_index)
     }
 
     /// `spec.conversion.webhook`; `None` when the versions differ in their name only.
     pub fn webhook(&self) -> Option<&Value> {
-        self.crd.conversion_webhook()
+        self.parsed.crd.conversion_webhook()
+    }
+
+    fn version(self: &Arc<Self>, index: usize) -> CustomVersion {
+        CustomVersion { resource: self.clone(), index, schema: OnceLock::new() }
     }
 
     fn source(&self) -> Value {
-        api_json::from_slice(&self.json).unwrap_or_default()
+        api_json::from_slice(&(self.json)()).unwrap_or_default()
     }
 }
 
@@ -100,17 +120,22 @@ impl CustomVersion {
 
     /// Whether objects are written in it.
     pub fn is_storage(&self) -> bool {
-        self.index == self.resource.storage_index
+        self.index == self.resource.parsed.storage_index
     }
 
     /// Its schema.
     pub fn schema(&self) -> &CustomSchema {
-        self.compiled().schema.get_or_init(|| Box::new(CustomSchema::compile(&self.schema_source())))
+        let compile = || {
+            let source = self.schema_source();
+            (CustomSchema::compile(&source), compiled_bytes(&source))
+        };
+        self.schema.get_or_init(|| self.compiled().schema.get_or_insert_with(compile))
     }
 
     /// Its table.
-    pub fn printer(&self) -> &Printer {
-        self.compiled().printer.get_or_init(|| Printer::new(&self.spec().additional_printer_columns))
+    pub fn printer(&self) -> Arc<Printer> {
+        let columns = &self.spec().additional_printer_columns;
+        self.compiled().printer.get_or_insert_with(|| (Printer::new(columns), printer_bytes(columns)))
     }
 
     /// Where the fields of `/scale` are; `None` without that subresource.
@@ -131,31 +156,37 @@ impl CustomVersion {
         let own = Some(self.spec()).filter(|own| own.deprecated)?;
         own.deprecation_warning.clone().or_else(|| {
             let Kind { group, kind, .. } = self.kind();
-            let others = self.resource.crd.spec.versions.iter().filter(|other| other.served && !other.deprecated);
+            let others =
+                self.resource.parsed.crd.spec.versions.iter().filter(|other| other.served && !other.deprecated);
             let best = others.chain([own]).map(|other| &other.name).min_by_key(|name| version::priority(name))?;
             let advice = if *best == own.name { String::new() } else { format!("; use {group}/{best} {kind}") };
             Some(format!("{group}/{} {kind} is deprecated{advice}", own.name))
         })
     }
 
-    /// The schemas of its objects and lists for an OpenAPI document, by name.
-    pub fn openapi_schemas(&self, dialect: Dialect) -> Map {
-        openapi::schemas(self.kind(), &self.schema_source(), dialect)
+    /// A section of an OpenAPI document, if it is at hand. Never blocks for long.
+    pub fn cached_openapi(&self, section: Section) -> Option<Arc<Bytes>> {
+        self.compiled().openapi[section as usize].get()
     }
 
-    /// Its part of `/openapi/v2`.
-    pub fn swagger(&self) -> &SwaggerFragment {
-        self.compiled()
-            .swagger
-            .get_or_init(|| Box::new(SwaggerFragment::of_custom(self.kind(), self.openapi_schemas(Dialect::V2))))
+    /// Writes a section of an OpenAPI document, and caches it.
+    pub fn write_openapi(&self, section: Section) -> Arc<Bytes> {
+        let text = section.write(self.kind(), || self.schema_source());
+        self.compiled().openapi[section as usize].get_or_insert_with(|| (text.clone(), text.len()))
+    }
+
+    /// The same version without a hold on its compiled schema.
+    #[must_use]
+    pub fn without_schema(&self) -> Self {
+        self.resource.version(self.index)
     }
 
     fn spec(&self) -> &CrdVersion {
-        &self.resource.crd.spec.versions[self.index]
+        &self.resource.parsed.crd.spec.versions[self.index]
     }
 
     fn compiled(&self) -> &Compiled {
-        &self.resource.versions[self.index]
+        &self.resource.parsed.versions[self.index]
     }
 
     fn schema_source(&self) -> Value {
@@ -165,6 +196,6 @@ impl CustomVersion {
 
 impl std::fmt::Debug for CustomVersion {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}/{} at {}", self.resource.crd.name(), self.kind().version, self.resource.revision)
+        write!(f, "{}/{} at {}", self.resource.parsed.crd.name(), self.kind().version, self.resource.parsed.revision)
     }
 }

@@ -1,16 +1,17 @@
 //! The API of one member: what all requests share.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
 
+use api_cache::{CACHE, Cache};
 use api_schema::apply::ShapeCache;
-use api_schema::openapi::SwaggerFragment;
 use raft_state::store::Store;
 
 use crate::access::first_attempt::Pauses;
 use crate::audit::buffer::AuditBuffer;
 use crate::authentication::state::AuthenticationState;
 use crate::authorization::state::AuthorizationState;
+use crate::discovery::openapi_writer::OpenApiWriter;
 use crate::flow_control::configuration::FlowControl;
 use crate::request::allowance::Tenants;
 use crate::storage::lazy_index::LazyIndex;
@@ -33,8 +34,9 @@ pub struct Api {
     pub(crate) pods_by_node: LazyIndex<PodsByNode>,
     /// Set once the objects of every cluster were seen: what is deleted later makes no member unready.
     pub(crate) bootstrapped: AtomicBool,
-    /// The part of `/openapi/v2` about the built-in kinds that are served, written on first use.
-    pub(crate) builtin_swagger: Arc<OnceLock<SwaggerFragment>>,
+    /// The cache of derived data, which the controllers use too.
+    pub cache: &'static Cache,
+    pub(crate) openapi: Arc<OpenApiWriter>,
     pub(crate) quota_queues: QuotaQueues,
     pub(crate) tenants: Tenants,
     pub(crate) shapes: ShapeCache,
@@ -57,7 +59,8 @@ impl Api {
             watch_index: WatchIndex::default(),
             pods_by_node: LazyIndex::default(),
             bootstrapped: AtomicBool::new(false),
-            builtin_swagger: Arc::default(),
+            cache: &CACHE,
+            openapi: Arc::default(),
             quota_queues: QuotaQueues::default(),
             shapes: ShapeCache::default(),
         })

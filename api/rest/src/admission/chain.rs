@@ -141,5 +141,5 @@ impl Cluster for StoredObjects<'_> {
 
 /// Pods are too many, and looked up too rarely, to be kept in decoded form.
 fn decoded(kind: &Kind, entry: &Entry) -> Value {
-    if kind.is(&POD) { codec::decode(kind, entry).unwrap_or_default() } else { cached_forms::decoded(entry).clone() }
+    if kind.is(&POD) { codec::decode(kind, entry).unwrap_or_default() } else { cached_forms::decoded(entry) }
 }

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::resource_metrics;
 use crate::Api;
 use crate::outbound::{ClientCertificate, DialError, Endpoint};
-use crate::storage::cached_forms::derived;
+use crate::storage::cached_forms::resident;
 
 /// How long a fetched document is used: kube-apiserver fetches once a minute.
 const FRESH: Duration = Duration::from_secs(30);
@@ -39,7 +39,8 @@ pub(crate) struct RemoteApi {
 
 impl RemoteApi {
     fn of(entry: &Entry) -> Option<Arc<Self>> {
-        derived(entry, || Self::new(api_json::from_slice(&entry.value()).ok()?).map(Arc::new))?.clone()
+        resident(entry, || Self::new(api_json::from_slice(&entry.value_without_managed_fields()).ok()?).map(Arc::new))?
+            .clone()
     }
 
     /// The masters' own resource metrics, unless an APIService has their name.

@@ -22,7 +22,8 @@ pub(super) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, T
     let parts = check.token.split_once('.').filter(|(id, secret)| is_part(id, 6) && is_part(secret, 16));
     let (id, secret) = parts.filter(|_| check.api.config.access.bootstrap_tokens).ok_or(TokenError::Foreign)?;
     let (key, now_us) = (SECRET.key("kube-system", &format!("bootstrap-token-{id}")), check.api.now_us());
-    let find = |snapshot: &Snapshot| identity(cached_forms::decoded(snapshot.get(key.as_bytes())?), id, secret, now_us);
+    let find =
+        |snapshot: &Snapshot| identity(&cached_forms::decoded(snapshot.get(key.as_bytes())?), id, secret, now_us);
     let identity = check.look_up(find).await?.ok_or(TokenError::Foreign)?;
     check.accept_for_api(identity)
 }

@@ -6,11 +6,13 @@
 use std::sync::Arc;
 
 use api_crd::{CustomResource, CustomVersion};
+use futures::FutureExt;
+use panic_boundary::{Part, contain_future};
 use raft_state::Revision;
 use raft_state::store::{BoxFuture, Cursor, DiskReadLimit, EventBatch, WatchError};
 
 use super::definitions;
-use super::reading::serve_all;
+use super::reading::{BATCH_BYTES, serve_all};
 use crate::Api;
 
 struct CustomCursor {
@@ -21,6 +23,8 @@ struct CustomCursor {
     /// The revision at which the definition was seen to be outdated. The events before it are still sent.
     outdated_at: Option<Revision>,
     progress: Revision,
+    /// Events that were read, and did not fit into the last batch.
+    rest: Option<EventBatch>,
     /// Kept here while a webhook works, because a caller may drop the future of `next`.
     converting: Option<BoxFuture<'static, Result<EventBatch, WatchError>>>,
 }
@@ -42,6 +46,7 @@ pub(crate) fn cursor(
         definition,
         outdated_at: None,
         progress: after,
+        rest: None,
         converting: None,
     };
     cursor.check_definition();
@@ -61,15 +66,37 @@ impl Cursor for CustomCursor {
                     self.converting = None;
                     return batch;
                 }
-                let batch = self.next_stored(max).await?;
+                let mut batch = match self.rest.take() {
+                    Some(rest) => rest,
+                    None => self.next_stored(max).await?,
+                };
+                self.rest = split_off_rest(&mut batch);
                 self.progress = batch.progress;
-                self.converting = Some(Box::pin(converted(self.api.clone(), self.version.clone(), batch)));
+                self.converting = Some(self.convert(batch));
             }
         })
     }
 }
 
 impl CustomCursor {
+    fn convert(&self, batch: EventBatch) -> BoxFuture<'static, Result<EventBatch, WatchError>> {
+        let mut conversion = Box::pin(converted(self.api.clone(), self.version.clone(), batch));
+        if self.version.resource().webhook().is_none() {
+            return conversion;
+        }
+        if let Some(result) = conversion.as_mut().now_or_never() {
+            return Box::pin(std::future::ready(result));
+        }
+        // Other watches may wait for this call of the webhook, so it goes on when this one's client stalls or leaves.
+        let task = tokio::spawn(contain_future(Part::View, conversion));
+        Box::pin(async move {
+            let Ok(Ok(result)) = task.await else {
+                return Err(WatchError::Stopping("internal error in the conversion of an event".to_owned()));
+            };
+            result
+        })
+    }
+
     async fn next_stored(&mut self, max: usize) -> Result<EventBatch, WatchError> {
         while self.outdated_at.is_none_or(|revision| self.progress < revision) {
             tokio::select! {
@@ -91,10 +118,22 @@ impl CustomCursor {
         let identity =
             |resource: &CustomResource| (resource.crd().metadata.uid.clone(), resource.crd().metadata.generation);
         let current = definitions::by_plural(&snapshot, kind.group, kind.plural);
-        if current.is_none_or(|current| identity(current) != identity(self.version.resource())) {
+        if current.is_none_or(|current| identity(&current) != identity(self.version.resource())) {
             self.outdated_at = Some(snapshot.revision());
         }
     }
+}
+
+/// Cuts a batch between two revisions, so that a watch holds few converted copies at a time.
+fn split_off_rest(batch: &mut EventBatch) -> Option<EventBatch> {
+    let mut bytes = 0;
+    let last = batch.events.windows(2).position(|pair| {
+        bytes += pair[0].previous.iter().chain([&pair[0].entry]).map(|entry| entry.value_len()).sum::<usize>();
+        bytes >= BATCH_BYTES && pair[0].revision < pair[1].revision
+    })?;
+    let rest = EventBatch { events: batch.events.split_off(last + 1), progress: batch.progress };
+    batch.progress = batch.events[last].revision;
+    Some(rest)
 }
 
 async fn converted(api: Arc<Api>, version: CustomVersion, mut batch: EventBatch) -> Result<EventBatch, WatchError> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use api_crd::{CustomResource, CustomVersion};
+use api_crd::{CustomResource, CustomVersion, ParsedDefinition};
 use api_kinds::Kind;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
 use raft_state::store::ReadLevel;
@@ -19,19 +19,21 @@ pub(super) fn key(group: &str, plural: &str) -> String {
 }
 
 /// The resource of a stored definition, if that is established.
-pub(super) fn of_entry(entry: &Entry) -> Option<&Arc<CustomResource>> {
-    cached_forms::derived(entry, || CustomResource::read(entry.value().into_owned().into(), entry.mod_revision))?
-        .as_ref()
+fn of_entry(entry: &Arc<Entry>) -> Option<Arc<CustomResource>> {
+    let parsed =
+        cached_forms::resident(entry, || ParsedDefinition::read(&entry.value(), entry.mod_revision))?.clone()?;
+    let entry = entry.clone();
+    Some(CustomResource::new(parsed, move || entry.bytes()))
 }
 
 /// All custom resources, by name.
 pub(crate) fn all(snapshot: &Snapshot) -> Vec<Arc<CustomResource>> {
     let prefix = CUSTOM_RESOURCE_DEFINITION.key_prefix();
-    snapshot.range(prefix.as_bytes(), None).filter_map(|entry| of_entry(entry).cloned()).collect()
+    snapshot.range(prefix.as_bytes(), None).filter_map(of_entry).collect()
 }
 
 /// The custom resource of a group and plural.
-pub(crate) fn by_plural<'s>(snapshot: &'s Snapshot, group: &str, plural: &str) -> Option<&'s Arc<CustomResource>> {
+pub(crate) fn by_plural(snapshot: &Snapshot, group: &str, plural: &str) -> Option<Arc<CustomResource>> {
     // The plural `a.b` in the group `c` has the key of `a` in `b.c`, and is authorized as another resource.
     of_entry(snapshot.get(key(group, plural).as_bytes())?).filter(|resource| resource.crd().spec.group == group)
 }

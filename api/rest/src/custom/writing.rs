@@ -42,7 +42,10 @@ async fn encode_converted(
 /// Refuses a new object whose definition is being deleted, or is gone.
 pub(crate) fn check_creation(api: &Api, context: &Context, name: &str) -> Result<(), Status> {
     let Some(version) = context.custom() else { return Ok(()) };
-    match by_plural(&api.store.snapshot(), context.kind.group, context.kind.plural).map(|resource| resource.crd()) {
+    match by_plural(&api.store.snapshot(), context.kind.group, context.kind.plural)
+        .as_ref()
+        .map(|resource| resource.crd())
+    {
         Some(crd) if !crd.is_terminating() && crd.metadata.uid == version.resource().crd().metadata.uid => Ok(()),
         _ => Err(Status::forbidden(
             context.kind,

@@ -5,6 +5,7 @@ mod catalog;
 mod etag;
 mod legacy;
 mod openapi;
+pub(crate) mod openapi_writer;
 pub(crate) mod openid;
 
 pub(crate) use catalog::{REVIEWS, is_builtin_group, local_versions};

@@ -1,23 +1,19 @@
 //! OpenAPI documents: `/openapi/v2` and `/openapi/v3`.
 //!
-//! The hash of a document comes from the revisions of its definitions, so the index and a 304 need no schema. Documents of v3 are
-//! not kept, for clients keep them by hash.
+//! The hash of a document comes from the revisions of its definitions, so the index and a 304 need no schema.
 
-use std::convert::Infallible;
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::LazyLock;
 
 use api_crd::CustomVersion;
 use api_json::{Value, json};
 use api_kinds::Kind;
-use api_kinds::path::entries;
-use api_schema::openapi::{self, Dialect, SwaggerFragment, swagger_json, swagger_protobuf};
-use axum::body::Body;
+use api_schema::openapi;
 use axum::response::Response;
-use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
 
 use super::catalog::{self, Group};
 use super::etag;
+use super::openapi_writer::Document;
 use crate::aggregation::RemoteDocument;
 use crate::request::header::text;
 use crate::response::compression::LongBody;
@@ -37,22 +33,6 @@ static BUILD_HASH: LazyLock<String> = LazyLock::new(|| {
     )
 });
 
-/// A document that is not written yet.
-enum Document {
-    /// The index, or the document of a path above the group versions.
-    Small(String),
-    Swagger {
-        builtin: Vec<&'static Kind>,
-        custom: Vec<CustomVersion>,
-        remote: Vec<Value>,
-        is_protobuf: bool,
-    },
-    GroupVersion {
-        kinds: Vec<&'static Kind>,
-        custom: Vec<CustomVersion>,
-    },
-}
-
 /// The answer to a path below `/openapi/`.
 pub(super) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMap) -> Result<Response, Status> {
     let media_type = media_type(path, text(headers, header::ACCEPT)).ok_or_else(Status::not_acceptable)?;
@@ -66,11 +46,7 @@ pub(super) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMa
     if etag::is_known(headers, &hash) {
         return Ok(etag::respond(media_type, &hash, None));
     }
-    // With many large definitions this takes seconds.
-    let builtin_swagger = Arc::clone(&api.builtin_swagger);
-    let chunks =
-        tokio::task::spawn_blocking(move || document.write(&builtin_swagger)).await.map_err(Status::internal)?;
-    let body = Body::from_stream(futures::stream::iter(chunks.into_iter().map(Ok::<_, Infallible>)));
+    let body = api.openapi.body(format!("{path} {media_type}"), &hash, document).await.map_err(Status::internal)?;
     let mut response = etag::respond(media_type, &hash, Some(body));
     response.extensions_mut().insert(LongBody);
     if query.split('&').any(|pair| pair.strip_prefix("hash=") == Some(&hash)) {
@@ -93,14 +69,14 @@ fn find(api: &Api, groups: &[Group], path: &str, media_type: &str) -> Option<(St
         }
         "v3" => {
             let index = index(groups).to_string();
-            Some((openapi::hash(index.as_bytes()), Document::Small(index)))
+            Some((openapi::hash(index.as_bytes()), Document::Small(index.into())))
         }
         _ => {
             let path = path.strip_prefix("v3/")?;
             let Some((_, version)) = catalog::versions(groups).find(|(group, version)| group.path(version) == path)
             else {
                 let document = openapi::v3_discovery(&kinds(groups), path)?;
-                return Some((hash(path, &[], &[]), Document::Small(document.to_string())));
+                return Some((hash(path, &[], &[]), Document::Small(document.chunks().concat())));
             };
             Some((
                 hash(path, &version.kinds, &version.custom),
@@ -139,32 +115,6 @@ fn kinds(groups: &[Group]) -> Vec<&'static Kind> {
         group.versions.iter().flat_map(|version| &version.kinds).find(|kind| !kind.is_custom()).copied()
     };
     groups.iter().filter_map(of_group).collect()
-}
-
-impl Document {
-    fn write(self, builtin_swagger: &OnceLock<SwaggerFragment>) -> Vec<Bytes> {
-        match self {
-            Self::Small(text) => vec![text.into()],
-            Self::Swagger { builtin, custom, remote, is_protobuf } => {
-                let builtin = builtin_swagger.get_or_init(|| SwaggerFragment::of_builtin(&builtin));
-                let merged = |part| {
-                    remote
-                        .iter()
-                        .flat_map(|document| entries(document, part))
-                        .map(|(name, value)| (name, value.clone()))
-                        .collect()
-                };
-                let remote = SwaggerFragment::new(merged("paths"), merged("definitions"));
-                let fragments: Vec<_> =
-                    [builtin, &remote].into_iter().chain(custom.iter().map(CustomVersion::swagger)).collect();
-                if is_protobuf { swagger_protobuf(&fragments) } else { swagger_json(&fragments) }
-            }
-            Self::GroupVersion { kinds, custom } => {
-                let schemas = custom.iter().flat_map(|version| version.openapi_schemas(Dialect::V3)).collect();
-                vec![openapi::v3(&kinds, schemas).to_string().into()]
-            }
-        }
-    }
 }
 
 /// The media type that a client accepts: JSON, or protobuf for the Swagger document alone.

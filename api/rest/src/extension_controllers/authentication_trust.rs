@@ -34,7 +34,7 @@ async fn reconcile(pass: Pass<'_>) -> Reconciled {
         |stored: &ConfigMap| wanted.data().iter().all(|(key, value)| stored.data().get(key) == Some(value));
     let verb = match pass.snapshot.get(KEY.as_bytes()) {
         None => Verb::Create(wanted.json().clone()),
-        Some(stored) if is_complete(ConfigMap::of(decoded(stored))) => return Ok(None),
+        Some(stored) if is_complete(ConfigMap::of(&decoded(stored))) => return Ok(None),
         Some(_) => Verb::Merge { subresource: "", patch: wanted.json().clone(), at: None },
     };
     pass.call(&CONFIG_MAP, wanted.metadata(), verb).await.map(|()| None)

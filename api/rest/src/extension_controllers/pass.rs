@@ -32,8 +32,10 @@ pub(super) struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    pub(super) fn all<V: View>(&self, kind: &Kind) -> Vec<V> {
-        self.snapshot.range(kind.key_prefix().as_bytes(), None).map(|entry| V::of(decoded(entry)).clone()).collect()
+    /// The objects of a kind, decoded one at a time.
+    pub(super) fn all<V: View>(&self, kind: &Kind) -> impl Iterator<Item = V> + use<V> {
+        let entries: Vec<_> = self.snapshot.range(kind.key_prefix().as_bytes(), None).cloned().collect();
+        entries.into_iter().map(|entry| V::from_json(decoded(&entry)))
     }
 
     /// Carries out a request for an object.

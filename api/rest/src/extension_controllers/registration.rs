@@ -21,17 +21,19 @@ pub(super) const CONTROLLER: Controller = Controller {
 };
 
 async fn reconcile(pass: Pass<'_>) -> Reconciled {
-    let (stored, mut missing, mut calls) =
-        (pass.all::<APIService>(&API_SERVICE), wanted(&pass.api.config, &pass.snapshot), Vec::new());
-    for object in &stored {
+    let mut missing = wanted(&pass.api.config, &pass.snapshot);
+    let mut unwanted = Vec::new();
+    for object in pass.all::<APIService>(&API_SERVICE) {
         let is_wanted = missing.remove(object.metadata().name()).is_some();
         if !is_wanted && object.metadata().labels().contains_key(LABEL) && !object.spec().service().is_present() {
-            calls.push(pass.call(
-                &API_SERVICE,
-                object.metadata(),
-                Verb::Delete { uid: None, at: revision(object.metadata()), grace_period_s: None, propagation: None },
-            ));
+            unwanted.push(object);
         }
+    }
+
+    let mut calls = Vec::new();
+    for object in &unwanted {
+        let verb = Verb::Delete { uid: None, at: revision(object.metadata()), grace_period_s: None, propagation: None };
+        calls.push(pass.call(&API_SERVICE, object.metadata(), verb));
     }
     calls.extend(
         missing.values().map(|object| pass.call(&API_SERVICE, object.metadata(), Verb::Create(object.json().clone()))),

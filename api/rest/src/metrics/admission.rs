@@ -1,5 +1,6 @@
 //! Metrics of webhooks and admission policies, under kube-apiserver's names.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api_kinds::admission_registration::validating_policy::VALIDATING_ADMISSION_POLICY_BINDING;
@@ -58,11 +59,13 @@ impl AdmissionMetrics {
     pub(super) fn prune(&self, snapshot: &Snapshot) {
         let prefixes = [MUTATING_WEBHOOK_CONFIGURATION.key_prefix(), VALIDATING_WEBHOOK_CONFIGURATION.key_prefix()];
         let configurations = prefixes.iter().flat_map(|prefix| snapshot.range(prefix.as_bytes(), None));
-        // Both kinds name their webhooks in the same field.
-        let webhooks =
-            configurations.flat_map(|entry| ValidatingWebhookConfiguration::of(decoded(entry)).webhooks().iter());
-        let names: Vec<&str> = webhooks.map(ValidatingWebhook::name).collect();
-        self.webhook_calls.retain(|labels| names.contains(&value_of(labels, "name")));
+        let mut names = BTreeSet::<String>::new();
+        for object in configurations.map(|entry| decoded(entry)) {
+            // Both kinds name their webhooks in the same field.
+            let webhooks = ValidatingWebhookConfiguration::of(&object).webhooks();
+            names.extend(webhooks.iter().map(ValidatingWebhook::name).map(str::to_owned));
+        }
+        self.webhook_calls.retain(|labels| names.contains(value_of(labels, "name")));
         self.policy_checks.retain(|labels| {
             let key = VALIDATING_ADMISSION_POLICY_BINDING.key("", value_of(labels, "policy_binding"));
             snapshot.get(key.as_bytes()).is_some()

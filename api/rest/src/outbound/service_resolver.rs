@@ -64,10 +64,10 @@ fn endpoints(
     let (prefix, mut ready) = (ENDPOINT_SLICE.key(namespace, ""), Vec::new());
     let slices = snapshot.range(prefix.as_bytes(), None).map(|entry| decoded(entry));
     for slice in slices.filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == name) {
-        let port = items(slice, "ports").iter().find(|port| text(port, "name") == port_name);
+        let port = items(&slice, "ports").iter().find(|port| text(port, "name") == port_name);
         let Some(port) = port.and_then(|port| port_number(&port["port"])) else { continue };
         // An endpoint that does not say is ready.
-        let endpoints = items(slice, "endpoints").iter().filter(|endpoint| endpoint["conditions"]["ready"] != false);
+        let endpoints = items(&slice, "endpoints").iter().filter(|endpoint| endpoint["conditions"]["ready"] != false);
         ready.extend(endpoints.map(|endpoint| (endpoint.clone(), port)));
     }
     Ok(ready)

@@ -1,54 +1,140 @@
-//! Cached forms of a stored object: what selectors read of it, its protobuf message, and both in other versions of its kind. Each
-//! is made when it is first needed, and kept beside the stored bytes.
+//! Derived forms of a stored object: what selectors read of it, its protobuf message, its other versions, and what is compiled
+//! from it. Each is made when it is first needed, and ends with the object at the latest.
+//!
+//! All live in the bounded cache, except for short labels and fields, and what the store's size counts: see [`resident`].
 
 use std::any::Any;
+use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
+use api_cache::{Slot, StringList, decoded_bytes};
 use api_json::{Map, Value};
 use api_kinds::Kind;
 use api_schema::{Schema, protobuf};
 use bytes::Bytes;
+use once_cell::race::OnceBox;
 use panic_boundary::{Part, contain};
-use raft_state::Entry;
+use parking_lot::Mutex;
+use raft_state::{Entry, Revision};
 use serde::Deserialize;
 
-use super::cached_message::CachedMessage;
 use super::codec::decode;
 use super::partial_decoder::decode_without_lists;
 
-/// A key and its value.
-type Label = (Box<str>, Box<str>);
+/// Labels or fields stay with an object that is at least so many times their size. A selector reads them of every object, so
+/// the usual ones must not compete with larger forms.
+const OBJECT_PER_RESIDENT_BYTE: usize = 4;
 
+/// The list of an object's rare forms, with the slots of a few.
+const RARE_FORMS_BYTES: usize = 384;
+
+/// Every object that was ever listed may have one, so it is small.
 #[derive(Default)]
-struct CachedForms {
-    /// They are the same in all versions.
-    labels: OnceLock<Box<[Label]>>,
-    /// For the kind that the object is stored as.
-    own: OnceLock<VersionForms>,
-    /// See [`derived`].
-    derived: OnceLock<Box<dyn Any + Send + Sync>>,
-    /// For other versions of the kind.
-    others: OnceLock<Box<OtherVersion>>,
-    /// Decoded, once admission has looked it up: namespaces, service accounts, classes.
-    decoded: OnceLock<Box<Value>>,
+struct Forms {
+    labels: OnceBox<StringList>,
+    /// Values of the selectable fields of the kind that it is stored as, in their order.
+    fields: OnceBox<StringList>,
+    /// In the kind that it is stored as.
+    message: Slot<Box<[u8]>>,
+    resident: OnceBox<Box<dyn Any + Send + Sync>>,
+    /// Itself cached, so that evicted forms leave nothing behind.
+    rare: Slot<Mutex<Vec<RareForm>>>,
 }
 
-/// The forms for another version: a linked list, for there are one or two.
-struct OtherVersion {
-    group: &'static str,
-    version: &'static str,
-    forms: VersionForms,
-    next: OnceLock<Box<OtherVersion>>,
+type RareForm = (Form, Arc<dyn Any + Send + Sync>);
+
+/// The name of a rare form. Each has one type.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Form {
+    Decoded,
+    Quota,
+    Labels,
+    /// These three are for a version of a built-in kind, by the name of its schema.
+    Fields(&'static str),
+    Json(&'static str),
+    Message(&'static str),
+    /// A custom object in a version, under one revision of its definition.
+    Converted(&'static str, Revision),
 }
 
-/// The forms of an object for one version of its kind.
-pub(super) struct VersionForms {
-    /// Values of the kind's selectable fields, in their order.
-    pub(super) fields: Vec<Box<str>>,
-    /// The object in JSON, where it differs from the stored bytes.
-    json: Option<Bytes>,
-    /// Its protobuf message.
-    protobuf: OnceLock<CachedMessage>,
+/// The place of a rare form. While it is held, every reader of the entry finds the same one.
+pub(crate) struct Place<T> {
+    pub(crate) state: Arc<T>,
+    _list: Arc<Mutex<Vec<RareForm>>>,
+}
+
+/// Labels, or the values of selectable fields.
+pub(super) enum Selectable<'e> {
+    Resident(&'e StringList),
+    Cached(Arc<StringList>),
+}
+
+impl Deref for Selectable<'_> {
+    type Target = StringList;
+
+    fn deref(&self) -> &StringList {
+        match self {
+            Self::Resident(list) => list,
+            Self::Cached(list) => list,
+        }
+    }
+}
+
+fn forms(entry: &Entry) -> &Forms {
+    entry.forms(|_| Forms::default())
+}
+
+/// The place of a rare form. It drops the conversions under earlier definitions.
+pub(crate) fn place<T: Any + Default + Send + Sync>(entry: &Entry, form: Form) -> Place<T> {
+    let list = forms(entry).rare.get_or_insert_with(|| (Mutex::default(), RARE_FORMS_BYTES));
+    let mut all = list.lock();
+    let known = all.iter().find(|(name, _)| *name == form).and_then(|(_, state)| state.clone().downcast().ok());
+    let state = known.unwrap_or_else(|| {
+        if let Form::Converted(_, current) = form {
+            all.retain(|(name, _)| !matches!(name, Form::Converted(_, definition) if *definition < current));
+        }
+        let state = Arc::<T>::default();
+        all.push((form, state.clone()));
+        state
+    });
+    drop(all);
+    Place { state, _list: list }
+}
+
+/// A rare form. On a miss, `compute` returns it with its size in bytes.
+pub(crate) fn cached<T: Any + Send + Sync>(entry: &Entry, form: Form, compute: impl FnOnce() -> (T, usize)) -> Arc<T> {
+    place::<Slot<T>>(entry, form).state.get_or_insert_with(compute)
+}
+
+fn cached_list(entry: &Entry, form: Form, read: impl FnOnce() -> StringList) -> Selectable<'_> {
+    Selectable::Cached(cached(entry, form, || {
+        let list = read();
+        let bytes = list.heap_bytes();
+        (list, bytes)
+    }))
+}
+
+/// A list that stays in `home` if it is short, and is cached otherwise.
+fn selectable<'e>(
+    entry: &'e Entry,
+    home: &'e OnceBox<StringList>,
+    form: Form,
+    read: impl FnOnce() -> StringList,
+) -> Selectable<'e> {
+    if let Some(list) = home.get() {
+        return Selectable::Resident(list);
+    }
+    if forms(entry).rare.get().is_some()
+        && let Some(list) = place::<Slot<StringList>>(entry, form).state.get()
+    {
+        return Selectable::Cached(list);
+    }
+
+    let list = read();
+    if list.heap_bytes() * OBJECT_PER_RESIDENT_BYTE > entry.value_len() {
+        return cached_list(entry, form, || list);
+    }
+    Selectable::Resident(home.get_or_init(|| Box::new(list)))
 }
 
 /// An object of which the labels alone are decoded.
@@ -65,8 +151,8 @@ struct Metadata {
 }
 
 /// The labels of an object. Where the store knows the place of its metadata, nothing behind that is parsed.
-pub(super) fn labels_of(entry: &Entry) -> &[Label] {
-    entry.forms(|_| CachedForms::default()).labels.get_or_init(|| {
+pub(super) fn labels_of(entry: &Entry) -> Selectable<'_> {
+    selectable(entry, &forms(entry).labels, Form::Labels, || {
         let json = entry.value_without_managed_fields();
         // The revision follows the metadata's brace.
         let metadata = match entry.spliced().and_then(|spliced| json.get(spliced.range().start.checked_sub(1)?..)) {
@@ -74,34 +160,19 @@ pub(super) fn labels_of(entry: &Entry) -> &[Label] {
             None => api_json::from_slice(&json).map(|head: LabelsOnly| head.metadata),
         };
         let labels = metadata.unwrap_or_default().labels;
-        labels.iter().map(|(key, value)| (key.as_str().into(), value.as_str().unwrap_or_default().into())).collect()
+        let pairs = labels.iter().map(|(key, value)| (key.as_str(), value.as_str().unwrap_or_default()));
+        StringList::of_pairs(pairs.collect())
     })
 }
 
-pub(super) fn forms_of<'e>(kind: &Kind, entry: &'e Entry) -> &'e VersionForms {
-    let forms = entry.forms(|_| CachedForms::default());
-    if kind.stored_as.is_none() {
-        return forms.own.get_or_init(|| build(kind, entry));
+/// The values of a kind's selectable fields, in their order. They are empty for an object that cannot be read, so that lists and
+/// watches of the others go on.
+pub(super) fn fields_of<'e>(kind: &Kind, entry: &'e Entry) -> Selectable<'e> {
+    let read = || contain(Part::View, || read_fields(kind, entry)).unwrap_or_default();
+    match kind.stored_as {
+        None => selectable(entry, &forms(entry).fields, Form::Fields(kind.schema), read),
+        Some(_) => cached_list(entry, Form::Fields(kind.schema), read),
     }
-    let (group, version) = (kind.group, kind.version);
-    let mut place = &forms.others;
-    loop {
-        let new = || Box::new(OtherVersion { group, version, forms: build(kind, entry), next: OnceLock::new() });
-        let other = place.get_or_init(new);
-        if (other.group, other.version) == (group, version) {
-            return &other.forms;
-        }
-        place = &other.next;
-    }
-}
-
-/// An object that cannot be read has empty fields, so that lists and watches of the others go on.
-fn build(kind: &Kind, entry: &Entry) -> VersionForms {
-    contain(Part::View, || read_forms(kind, entry)).unwrap_or_else(|_| VersionForms {
-        fields: vec![Box::default(); kind.selectable.len()],
-        json: kind.stored_as.map(|_| entry.value().into_owned().into()),
-        protobuf: OnceLock::new(),
-    })
 }
 
 /// Lists cut `kind` and `apiVersion` off the front of an object's JSON, where the stored bytes have them.
@@ -115,30 +186,52 @@ fn with_type_first(kind: &Kind, object: &Value) -> Value {
     Value::Object(fields)
 }
 
-fn read_forms(kind: &Kind, entry: &Entry) -> VersionForms {
+fn read_fields(kind: &Kind, entry: &Entry) -> StringList {
     let object = match kind.stored_as {
-        None if kind.selectable.is_empty() => Value::Null,
         // No selectable field lies in a list.
         None => decode_without_lists(&entry.value_without_managed_fields()).unwrap_or_default(),
         Some(_) => decode(kind, entry).unwrap_or_default(),
     };
-    let fields = kind.selectable.iter().map(|(_, read)| read(&object).into_boxed_str()).collect();
-    let json = kind.stored_as.map(|_| with_type_first(kind, &object).to_string().into());
-    VersionForms { fields, json, protobuf: OnceLock::new() }
+    let fields: Vec<String> = kind.selectable.iter().map(|(_, read)| read(&object)).collect();
+    StringList::new(fields.iter().map(String::as_str))
 }
 
-/// A stored object, decoded once: for namespaces, accounts and classes, which admission looks up at every request. `Null` when
-/// the value is no JSON.
-pub(crate) fn decoded(entry: &Entry) -> &Value {
-    entry
-        .forms(|_| CachedForms::default())
-        .decoded
-        .get_or_init(|| Box::new(api_json::from_slice(&entry.value()).unwrap_or_default()))
+/// A stored object, decoded for this caller alone. `Null` when the value is no JSON.
+pub(crate) fn parse(entry: &Entry) -> Value {
+    api_json::from_slice(&entry.value()).unwrap_or_default()
 }
 
-/// What a layer above derives from a stored object, made once. There is room for one type: `None` when another one has it.
-pub(crate) fn derived<T: Any + Send + Sync>(entry: &Entry, make: impl FnOnce() -> T) -> Option<&T> {
-    entry.forms(|_| CachedForms::default()).derived.get_or_init(|| Box::new(make())).downcast_ref()
+/// The same from the cache: for namespaces, accounts and classes, which admission looks up at every request.
+pub(crate) fn decoded(entry: &Entry) -> Value {
+    Value::clone(&cached(entry, Form::Decoded, || {
+        let object = parse(entry);
+        let bytes = decoded_bytes(&object);
+        (object, bytes)
+    }))
+}
+
+/// A form that is never evicted, because a request may read it of every object of the kind. `raft_state::store::derived_size`
+/// must count it. There is room for one type: `None` when another one has it.
+pub(crate) fn resident<T: Any + Send + Sync>(entry: &Entry, make: impl FnOnce() -> T) -> Option<&T> {
+    let form = forms(entry).resident.get_or_init(|| Box::new(Box::new(OnceLock::<T>::new())));
+    form.downcast_ref::<OnceLock<T>>().map(|form| form.get_or_init(make))
+}
+
+/// Cached bytes for a response. They stay shared for as long as any response holds them.
+pub(crate) fn shared_bytes<T: AsRef<[u8]> + Send + Sync + 'static>(bytes: Arc<T>) -> Bytes {
+    struct Owner<T>(Arc<T>);
+    impl<T: AsRef<[u8]>> AsRef<[u8]> for Owner<T> {
+        fn as_ref(&self) -> &[u8] {
+            (*self.0).as_ref()
+        }
+    }
+    Bytes::from_owner(Owner(bytes))
+}
+
+/// Without its spare capacity, which may be as large as its content.
+fn with_size(buffer: Vec<u8>) -> (Box<[u8]>, usize) {
+    let bytes = buffer.len();
+    (buffer.into(), bytes)
 }
 
 /// An object in JSON: the stored bytes, unless the kind is stored as another version.
@@ -146,18 +239,22 @@ pub(crate) fn json(kind: &Kind, entry: &Arc<Entry>) -> Bytes {
     if kind.stored_as.is_none() {
         return entry.bytes();
     }
-    forms_of(kind, entry).json.clone().unwrap_or_default()
+    let convert = || with_type_first(kind, &decode(kind, entry).unwrap_or_default()).to_string().into_bytes();
+    shared_bytes(cached(entry, Form::Json(kind.schema), || {
+        with_size(contain(Part::View, convert).unwrap_or_else(|_| entry.value().into_owned()))
+    }))
 }
 
 /// An object's message in protobuf, without its envelope.
 pub(crate) fn message(kind: &'static Kind, entry: &Entry) -> Bytes {
     let encode = || {
         let object = decode(kind, entry).unwrap_or_default();
-        let message = Schema::of(kind).map(|schema| protobuf::message(schema, &object)).unwrap_or_default();
-        // Without its spare capacity, which may be as large as the message.
-        message.into_boxed_slice().into()
+        with_size(Schema::of(kind).map(|schema| protobuf::message(schema, &object)).unwrap_or_default())
     };
-    forms_of(kind, entry).protobuf.get_or_init(|| CachedMessage::new(encode())).get(encode)
+    shared_bytes(match kind.stored_as {
+        None => forms(entry).message.get_or_insert_with(encode),
+        Some(_) => cached(entry, Form::Message(kind.schema), encode),
+    })
 }
 
 /// An object in protobuf, in its envelope.

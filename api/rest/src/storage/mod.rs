@@ -2,7 +2,6 @@
 
 pub(crate) mod attribution;
 pub(crate) mod cached_forms;
-mod cached_message;
 pub(crate) mod codec;
 mod index_refresh;
 pub(crate) mod lazy_index;

@@ -1,12 +1,13 @@
 //! Label and field selectors of lists and watches.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 
 use api_kinds::Kind;
 use api_kinds::selector::{FieldTerm, Selector};
 use raft_state::Entry;
 
-use super::cached_forms::{forms_of, labels_of};
+use super::cached_forms::{fields_of, labels_of};
 use super::partial_decoder::decode_without_lists;
 use crate::Status;
 
@@ -89,11 +90,11 @@ impl SelectionPredicate {
             field if kind.is_custom() => custom_field(entry, field) == term.value,
             field => {
                 let index = kind.selectable.iter().position(|(name, _)| *name == field);
-                index.map_or(term.value.is_empty(), |i| *forms_of(kind, entry).fields[i] == *term.value)
+                index.map_or(term.value.is_empty(), |i| fields_of(kind, entry).at(i) == term.value)
             }
         };
-        self.fields.iter().all(|term| field(term) == term.equal)
-            && self.labels.matches(|key| labels_of(entry).iter().find(|(k, _)| **k == *key).map(|(_, v)| &**v))
+        let labels = LazyCell::new(|| labels_of(entry));
+        self.fields.iter().all(|term| field(term) == term.equal) && self.labels.matches(|key| labels.value_of(key))
     }
 }
 

@@ -3,6 +3,7 @@
 //! One dispatcher reads the events of a resource and queues each for the watches of its value. A watch that is behind the
 //! dispatcher, because it began in the past or let its queue overflow, reads the store by itself until it has caught up.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
@@ -12,7 +13,7 @@ use raft_state::store::{BoxFuture, Cursor, DiskReadLimit, EventBatch, Store, Wat
 use raft_state::{Entry, Event, Revision};
 use tokio::sync::Notify;
 
-use super::cached_forms::forms_of;
+use super::cached_forms::{Selectable, fields_of};
 use super::selection_predicate::{IndexedField, SelectionPredicate, address};
 
 /// Events that wait for one watch. They keep old versions in memory, which a client that does not read must not do for long.
@@ -135,13 +136,14 @@ async fn dispatch(dispatcher: Weak<Dispatcher>, mut cursor: Box<dyn Cursor>, kin
         let mut routed = Vec::with_capacity(batch.events.len());
         for event in &batch.events {
             let before = event.previous.as_ref().map(|entry| value_of(kind, field, entry));
-            let after =
-                (!event.deleted).then(|| value_of(kind, field, &event.entry)).filter(|now| Some(*now) != before);
+            let after = (!event.deleted)
+                .then(|| value_of(kind, field, &event.entry))
+                .filter(|now| Some(now) != before.as_ref());
             routed.extend(before.into_iter().chain(after).map(|value| (value, event)));
         }
         {
             let mut queues = dispatcher.lock();
-            routed.into_iter().for_each(|(value, event)| queues.push(value, event));
+            routed.into_iter().for_each(|(value, event)| queues.push(&value, event));
             queues.progress = batch.progress;
         }
         if batch.events.len() >= BATCH {
@@ -150,11 +152,14 @@ async fn dispatch(dispatcher: Weak<Dispatcher>, mut cursor: Box<dyn Cursor>, kin
     }
 }
 
-fn value_of<'e>(kind: &'static Kind, field: IndexedField, entry: &'e Entry) -> &'e str {
+fn value_of<'e>(kind: &'static Kind, field: IndexedField, entry: &'e Entry) -> Cow<'e, str> {
     match field {
-        IndexedField::Constant => "",
-        IndexedField::Name => address(kind, &entry.key).1,
-        IndexedField::Selectable(index) => &forms_of(kind, entry).fields[index],
+        IndexedField::Constant => "".into(),
+        IndexedField::Name => address(kind, &entry.key).1.into(),
+        IndexedField::Selectable(index) => match fields_of(kind, entry) {
+            Selectable::Resident(fields) => fields.at(index).into(),
+            Selectable::Cached(fields) => fields.at(index).to_owned().into(),
+        },
     }
 }
 

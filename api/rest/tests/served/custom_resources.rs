@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use api_json::{Value, json};
 use axum::Router;
 use bytes::Bytes;
+use futures::future::join_all;
 use http::Method;
 use raft_state::store::Store;
 use tests_solo::{FollowerStore, Solo};
@@ -231,6 +233,78 @@ async fn apply(server: &Server, version: &str, manager: &str, spec: Value) -> An
     server.patch(&path, "application/apply-patch+yaml", &config).await
 }
 
+/// A server whose webhook answers once all other tasks wait, which needs a paused clock, and the number of its calls.
+async fn converting_slowly() -> (Server, Arc<AtomicUsize>) {
+    let calls = Arc::new(AtomicUsize::new(0));
+    let counter = calls.clone();
+    let webhook = Router::new().fallback(async move |body: Bytes| {
+        counter.fetch_add(1, Ordering::Relaxed);
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        convert(&body)
+    });
+    (converting(webhook).await, calls)
+}
+
+#[tokio::test(start_paused = true)]
+async fn watches_share_one_call_of_the_webhook() {
+    let (server, calls) = converting_slowly().await;
+    let path = format!("{V2}?watch=1");
+    let mut watches = join_all((0..20).map(|_| server.watch(&path))).await;
+    create(&server, V1, "a", json!({"size": 2})).await.ok();
+    for event in join_all(watches.iter_mut().map(Watch::next)).await {
+        assert_eq!(event.unwrap()["object"]["spec"], json!({"count": 2}));
+    }
+    assert_eq!(calls.load(Ordering::Relaxed), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_get_outlives_the_failed_conversion_that_it_waited_for() {
+    let (server, _) = converting_slowly().await;
+    for name in ["a", "bad"] {
+        create(&server, V1, name, json!({"size": 2})).await.ok();
+    }
+    let path = format!("{V2}/a");
+    let (list, one) = tokio::join!(server.get(V2), server.get(&path));
+    assert_eq!(list.code, 500);
+    assert_eq!(one.ok()["spec"], json!({"count": 2}));
+}
+
+#[tokio::test]
+async fn a_watch_converts_a_large_backlog_in_order() {
+    let server = establish(Server::new().await).await;
+    let revision = server.store.snapshot().revision();
+    let names = ["a", "b", "c", "d", "e"];
+    for name in names {
+        create(&server, V1, name, json!({"color": "x".repeat(600_000)})).await.ok();
+    }
+    let mut watch = server.watch(&format!("{V2}?watch=1&resourceVersion={revision}")).await;
+    assert_eq!(watch.names(names.len()).await, names.map(|name| format!("ADDED {name}")));
+}
+
+#[tokio::test]
+async fn an_unread_openapi_document_delays_no_other() {
+    let server = establish(Server::new().await).await;
+    let path = "/openapi/v3/apis/example.com/v1";
+    let _unread = server.watch(path).await;
+    for answer in join_all((0..5).map(|_| server.get(path))).await {
+        let document = answer.ok();
+        assert!(document["paths"]["/apis/example.com/v1/services"].is_object());
+        assert!(document["components"]["schemas"]["com.example.v1.Service"].is_object());
+    }
+}
+
+#[tokio::test]
+async fn a_selector_finds_labels_that_are_most_of_their_object() {
+    let server = establish(Server::new().await).await;
+    let value = "v".repeat(60);
+    let labels: Value = (0..200).map(|n| (format!("l{n}"), json!(value))).collect();
+    server.post(V1, &json!({"metadata": {"name": "a", "labels": labels}})).await.ok();
+    for (label, count) in [("l7", 1), ("l199", 1), ("l200", 0)] {
+        let list = server.get(&format!("{V1}?labelSelector={label}%3D{value}")).await.ok();
+        assert_eq!(list["items"].as_array().unwrap().len(), count, "{label}");
+    }
+}
+
 #[tokio::test]
 async fn ownership_is_carried_through_a_conversion() {
     let server = converting(Router::new().fallback(async |body: Bytes| convert(&body))).await;
@@ -368,6 +442,6 @@ async fn a_bookmark_in_a_table_has_a_row() {
         format!("{V1}?watch=true&sendInitialEvents=true&allowWatchBookmarks=true&resourceVersionMatch=NotOlderThan");
     let answer =
         server.open(Method::GET, &path, &[("accept", "application/json;as=Table;g=meta.k8s.io;v=v1")], "").await;
-    let event = Watch::of(answer.into_body(), std::time::Duration::from_secs(5)).next().await.unwrap();
+    let event = Watch::of(answer.into_body(), Duration::from_secs(5)).next().await.unwrap();
     assert_eq!(event["object"]["rows"][0]["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
 }

@@ -4,6 +4,7 @@
 mod components;
 mod descriptions;
 mod discovery;
+mod outline;
 mod parameters;
 mod paths;
 mod proto;
@@ -11,10 +12,12 @@ mod v2;
 mod values;
 
 pub use components::{Dialect, list_schema_name, standard_properties};
-pub use v2::{SwaggerFragment, swagger_json, swagger_protobuf};
+pub use outline::{Outline, members};
+pub use v2::{SwaggerFragment, swagger_json, swagger_paths, swagger_protobuf};
 
-use api_json::{Map, Value, json};
+use api_json::{Map, json};
 use api_kinds::Kind;
+use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
 
 use self::discovery::DiscoveryPath;
@@ -41,16 +44,22 @@ fn group_path(kind: &Kind) -> String {
     }
 }
 
-/// The OpenAPI v3 document of the kinds of one group version. `schemas` are those of the custom ones.
-pub fn v3(kinds: &[&Kind], mut schemas: Map) -> Value {
+/// The OpenAPI v3 document of the kinds of one group version.
+pub fn v3(kinds: &[&Kind]) -> Outline {
     let mut items = Map::new();
-    for kind in kinds {
+    for kind in kinds.iter().filter(|kind| !kind.is_custom()) {
         paths::describe(kind, &group_path(kind), &mut items);
     }
     let resources = kinds.iter().find(|kind| !kind.is_custom()).map(|kind| DiscoveryPath::of_version(kind));
     items.extend(resources.iter().map(|path| path.item(Dialect::V3)));
-    schemas.extend(components::of_kinds(kinds, resources.as_ref().map(|path| &*path.schema), Dialect::V3));
-    v3_document(items, schemas)
+    v3_document(items, components::of_kinds(kinds, resources.as_ref().map(|path| &*path.schema), Dialect::V3))
+}
+
+/// The run of a custom kind's paths in its v3 document.
+pub fn v3_paths(kind: &Kind) -> Bytes {
+    let mut items = Map::new();
+    paths::describe(kind, &group_path(kind), &mut items);
+    members(&items.into())
 }
 
 /// The paths above group versions that have a v3 document of their own: `api`, `apis/apps`. Some come more than once.
@@ -59,33 +68,36 @@ pub fn v3_discovery_paths(kinds: &[&Kind]) -> Vec<String> {
 }
 
 /// The document of one of [`v3_discovery_paths`].
-pub fn v3_discovery(kinds: &[&Kind], path: &str) -> Option<Value> {
+pub fn v3_discovery(kinds: &[&Kind], path: &str) -> Option<Outline> {
     let above = DiscoveryPath::above(kinds).find(|above| above.path == path)?;
     Some(v3_document(Map::from_iter([above.item(Dialect::V3)]), components::named([&*above.schema], Dialect::V3)))
 }
 
-fn v3_document(items: Map, schemas: Map) -> Value {
-    json!({
-        "openapi": "3.0.0",
-        "info": {"title": "Kubernetes", "version": VERSION},
-        "paths": items,
-        "components": {
-            "schemas": schemas,
-            "securitySchemes": {"BearerToken": {
-                "type": "apiKey", "description": "Bearer Token authentication", "name": "authorization", "in": "header",
-            }},
-        },
-    })
+fn v3_document(items: Map, schemas: Map) -> Outline {
+    let head = json!({"openapi": "3.0.0", "info": {"title": "Kubernetes", "version": VERSION}});
+    let security = json!({"securitySchemes": {"BearerToken": {
+        "type": "apiKey", "description": "Bearer Token authentication", "name": "authorization", "in": "header",
+    }}});
+    Outline {
+        head: [b"{", &members(&head)[..], br#","paths":{"#].concat().into(),
+        paths: outline::runs([members(&items.into())]),
+        middle: r#"},"components":{"schemas":{"#.into(),
+        schemas: outline::runs([members(&schemas.into())]),
+        tail: [b"},", &members(&security)[..], b"}}"].concat().into(),
+        separator: ",".into(),
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::Value;
     use api_kinds::registry::KINDS;
 
     use super::*;
 
     fn document(path: &str) -> Value {
-        v3(&KINDS.iter().copied().filter(|kind| group_path(kind) == path).collect::<Vec<_>>(), Map::new())
+        let kinds: Vec<_> = KINDS.iter().copied().filter(|kind| group_path(kind) == path).collect();
+        api_json::from_slice(&v3(&kinds).chunks().concat()).unwrap()
     }
 
     /// Every reference of a document leads to one of its schemas.
@@ -119,7 +131,7 @@ mod tests {
             assert_eq!(schema["x-kubernetes-group-version-kind"][0], gvk, "{}", kind.schema);
         }
         let swagger: Value =
-            api_json::from_slice(&swagger_json(&[&SwaggerFragment::of_builtin(KINDS)]).concat()).unwrap();
+            api_json::from_slice(&swagger_json(&[&SwaggerFragment::of_builtin(KINDS)]).chunks().concat()).unwrap();
         let mut found = Vec::new();
         dangling(&swagger, "#/definitions/", &swagger["definitions"], &mut found);
         assert_eq!(found, Vec::<String>::new());
@@ -170,6 +182,7 @@ mod tests {
             [("api", "getCoreAPIVersions"), ("apis/rbac.authorization.k8s.io", "getRbacAuthorizationAPIGroup")]
         {
             let (document, mut found) = (v3_discovery(KINDS, path).unwrap(), Vec::new());
+            let document: Value = api_json::from_slice(&document.chunks().concat()).unwrap();
             dangling(&document, "#/components/schemas/", &document["components"]["schemas"], &mut found);
             assert_eq!(found, [""; 0]);
             assert_eq!(document["paths"][format!("/{path}/").as_str()]["get"]["operationId"], id);

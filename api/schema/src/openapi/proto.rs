@@ -283,7 +283,7 @@ mod tests {
     #[test]
     fn nothing_of_the_document_is_lost() {
         let mut found = Vec::new();
-        let chunks = swagger_json(&[&SwaggerFragment::of_builtin(api_kinds::registry::KINDS)]);
+        let chunks = swagger_json(&[&SwaggerFragment::of_builtin(api_kinds::registry::KINDS)]).chunks();
         unplaced(&DOCUMENT, &api_json::from_slice(&chunks.concat()).unwrap(), "", &mut found);
         found.sort();
         found.dedup();

@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use super::components::{Dialect, of_kinds};
 use super::discovery::DiscoveryPath;
+use super::outline::{Outline, members, runs};
 use super::parameters::description;
 use super::paths::{Action, Operation, operations, placeholders};
 use super::{VERSION, group_path, proto};
@@ -43,7 +44,7 @@ impl SwaggerFragment {
     }
 
     /// As a whole document in protobuf.
-    fn protobuf(&self) -> Bytes {
+    pub fn protobuf(&self) -> Bytes {
         let encode = || {
             let json = [&b"{\"paths\":{"[..], &self.paths, b"},\"definitions\":{", &self.definitions, b"}}"].concat();
             Bytes::copy_from_slice(&proto::encode(&api_json::from_slice(&json).unwrap_or_default()))
@@ -52,28 +53,28 @@ impl SwaggerFragment {
     }
 }
 
-fn members(object: &Value) -> Bytes {
-    let text = object.to_string();
-    Bytes::copy_from_slice(&text.as_bytes()[1..text.len() - 1])
+/// The document in JSON.
+pub fn swagger_json(fragments: &[&SwaggerFragment]) -> Outline {
+    Outline {
+        head: [b"{", &members(&head())[..], br#","paths":{"#].concat().into(),
+        paths: runs(fragments.iter().map(|fragment| fragment.paths.clone())),
+        middle: r#"},"definitions":{"#.into(),
+        schemas: runs(fragments.iter().map(|fragment| fragment.definitions.clone())),
+        tail: "}}".into(),
+        separator: ",".into(),
+    }
 }
 
-/// The chunks of the document in JSON.
-pub fn swagger_json(fragments: &[&SwaggerFragment]) -> Vec<Bytes> {
-    let joined = |part: fn(&SwaggerFragment) -> Bytes| {
-        let parts = fragments.iter().map(move |fragment| part(fragment)).filter(|part| !part.is_empty());
-        parts.flat_map(|part| [",".into(), part]).skip(1)
-    };
-    let mut chunks = vec!["{".into(), members(&head()), ",\"paths\":{".into()];
-    chunks.extend(joined(|fragment| fragment.paths.clone()));
-    chunks.push("},\"definitions\":{".into());
-    chunks.extend(joined(|fragment| fragment.definitions.clone()));
-    chunks.push("}}".into());
-    chunks
+/// The document in protobuf (gnostic's `openapi.v2.Document`), whose readers merge messages that follow each other. A run of
+/// paths has its schemas too.
+pub fn swagger_protobuf(fragments: &[&SwaggerFragment]) -> Outline {
+    let paths = runs(fragments.iter().map(|fragment| fragment.protobuf()));
+    Outline { head: proto::encode(&head()).into(), paths, ..Outline::default() }
 }
 
-/// The chunks of the document in protobuf (gnostic's `openapi.v2.Document`), whose readers merge messages that follow each other.
-pub fn swagger_protobuf(fragments: &[&SwaggerFragment]) -> Vec<Bytes> {
-    std::iter::once(proto::encode(&head()).into()).chain(fragments.iter().map(|fragment| fragment.protobuf())).collect()
+/// The run of a custom kind's paths in JSON.
+pub fn swagger_paths(kind: &Kind) -> Bytes {
+    members(&paths(&[kind]).into())
 }
 
 fn paths(kinds: &[&Kind]) -> Map {

@@ -156,9 +156,9 @@ impl Queue {
     /// Tries unschedulable pods again, after what is left of their backoff.
     pub fn wake(&mut self, is_helped: impl Fn(&PodClass, PluginSet) -> bool) {
         let helped = self.unschedulable.iter().filter(|((_, rejecting), keys)| {
-            keys.first().is_some_and(|key| is_helped(&self.pods[key].pod.class, *rejecting))
+            keys.keys().next().is_some_and(|key| is_helped(&self.pods[key].pod.class, *rejecting))
         });
-        for key in helped.flat_map(|(_, keys)| keys).cloned().collect::<Vec<_>>() {
+        for key in helped.flat_map(|(_, keys)| keys.keys()).cloned().collect::<Vec<_>>() {
             self.transition(&key, |queued| State::Backoff { until_us: queued.retry_at_us });
         }
     }

@@ -44,7 +44,10 @@ impl TokenKeys for NoTokens {
 
 /// The API over a member's store, with the clock and the random bits of the task that calls it.
 pub fn api(store: Arc<dyn Store>) -> Arc<Api> {
-    Api::new(store, config())
+    let api = Api::new(store, config());
+    // All worlds of a process share the cache, and none may evict another's values.
+    api.cache.set_capacity(usize::MAX);
+    api
 }
 
 fn config() -> Config {

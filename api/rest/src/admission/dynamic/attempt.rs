@@ -1,12 +1,14 @@
 //! One phase of dynamic admission for one request.
 
+use std::sync::OnceLock;
+
 use api_json::Value;
 use api_kinds::core::namespace::NAMESPACE;
 use parking_lot::Mutex;
 use raft_state::Snapshot;
 
 use crate::admission::request::Request;
-use crate::storage::cached_forms::{decoded, derived};
+use crate::storage::cached_forms::{decoded, parse, resident};
 use crate::{Api, Status};
 
 /// No webhook or policy sees the objects of this group, so that a broken one can always be removed.
@@ -53,6 +55,7 @@ pub(super) struct Attempt<'a> {
     pub(super) request: &'a Request<'a>,
     pub(super) phase: Phase,
     pub(super) snapshot: Snapshot,
+    namespace: OnceLock<Value>,
     warnings: Mutex<Vec<String>>,
 }
 
@@ -65,7 +68,14 @@ impl<'a> Attempt<'a> {
             .iter()
             .any(|(_, prefix)| snapshot.range(prefix.as_bytes(), None).next().is_some());
         let is_exempt = request.context.trusted || request.context.kind.group == EXEMPT_GROUP;
-        (is_configured && !is_exempt).then(|| Self { api, request, phase, snapshot, warnings: Mutex::default() })
+        (is_configured && !is_exempt).then(|| Self {
+            api,
+            request,
+            phase,
+            snapshot,
+            namespace: OnceLock::new(),
+            warnings: Mutex::default(),
+        })
     }
 
     /// The client gets warnings with a refusal too.
@@ -86,14 +96,14 @@ impl<'a> Attempt<'a> {
     ) -> impl Iterator<Item = &T> {
         let entries =
             self.api.config.admission.is_enabled(plugin).then(|| self.snapshot.range(prefix.as_bytes(), None));
-        entries.into_iter().flatten().filter_map(move |entry| derived(entry, || compile(decoded(entry))))
+        entries.into_iter().flatten().filter_map(move |entry| resident(entry, || compile(&parse(entry))))
     }
 
     /// The Namespace of the request; null without one.
     pub(super) fn namespace(&self) -> &Value {
-        self.snapshot
-            .get(NAMESPACE.key("", &self.request.context.namespace).as_bytes())
-            .map(|entry| decoded(entry))
-            .unwrap_or_default()
+        self.namespace.get_or_init(|| {
+            let key = NAMESPACE.key("", &self.request.context.namespace);
+            self.snapshot.get(key.as_bytes()).map(|entry| decoded(entry)).unwrap_or_default()
+        })
     }
 }

@@ -19,7 +19,7 @@ use super::compiler::Compiler;
 use super::matcher::Matcher;
 use super::policy::Policy;
 use super::review::Review;
-use crate::storage::cached_forms::{decoded, derived};
+use crate::storage::cached_forms::{decoded, parse, resident};
 use crate::{Status, StatusReason, custom};
 
 pub(super) struct Binding {
@@ -51,7 +51,7 @@ pub(super) fn matching<'a>(attempt: &'a Attempt<'a>) -> Vec<BoundPolicy<'a>> {
     });
     let bound = bindings.filter(|binding| binding.matcher.version(attempt.request).is_some()).filter_map(|binding| {
         let entry = attempt.snapshot.get(kind.key("", binding.spec.policy_name()).as_bytes())?;
-        let policy = derived(entry, || Policy::compile(decoded(entry), Type::Dyn, &mut Compiler::new(Type::Dyn)))?;
+        let policy = resident(entry, || Policy::compile(&parse(entry), Type::Dyn, &mut Compiler::new(Type::Dyn)))?;
         Some(BoundPolicy { attempt, policy, binding, version: policy.matcher.version(attempt.request)? })
     });
     let mut bound: Vec<_> = bound.collect();
@@ -101,10 +101,9 @@ impl<'a> BoundPolicy<'a> {
                     all.filter(|param| {
                         selector.matches_json(PartialObjectMetadata::of(param).metadata().labels().json())
                     })
-                    .cloned()
                     .collect()
                 }
-                None => snapshot.get(key.as_bytes()).map(|entry| decoded(entry).clone()).into_iter().collect(),
+                None => snapshot.get(key.as_bytes()).map(|entry| decoded(entry)).into_iter().collect(),
             };
         if params.is_empty() && reference.parameter_not_found_action() != "Allow" {
             return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned());

@@ -26,7 +26,8 @@ pub(super) async fn check(api: &Api, request: &Request<'_>, object: &Value) -> R
     let snapshot = api.store.snapshot();
     let policies = registry::by_kind(&context.kind.api_version(), context.kind.kind.trim_end_matches("Binding"));
     let bound = policies.and_then(|kind| snapshot.get(kind.key("", binding.policy_name()).as_bytes()));
-    let kind = find_kind(&snapshot, param_kind(bound.map_or(object, |entry| decoded(entry))));
+    let policy = bound.map(|entry| decoded(entry));
+    let kind = find_kind(&snapshot, param_kind(policy.as_ref().unwrap_or(object)));
     let (group, plural) = kind.map_or(("*", "*"), |(kind, _)| (kind.group, kind.plural));
     let [namespace, name] =
         [ParamRef::NAMESPACE, ParamRef::NAME].map(|field| binding.param_ref().text(field).unwrap_or("*"));

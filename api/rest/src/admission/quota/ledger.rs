@@ -13,8 +13,9 @@ use raft_state::{Action, Entry, Expect, ObjectCommand, Snapshot};
 
 use crate::admission::chain::current_snapshot;
 use crate::admission::request::Request;
+use crate::storage::cached_forms::{self, Form};
+use crate::storage::codec;
 use crate::storage::write::WriteError;
-use crate::storage::{cached_forms, codec};
 use crate::{Api, Status};
 
 /// What a request's write asks of quotas, if one may charge or refuse it. A creation that a quota binds nearly always is charged.
@@ -28,7 +29,7 @@ pub(crate) fn demand(api: &Api, request: &Request<'_>, new: &Value) -> Option<Bo
     quotas.peek()?;
     let demand = Box::new(Demand::of(&write, api.now_us()));
     let is_free = || at(request, &demand, &snapshot).is_ok_and(|charges| charges.is_empty());
-    (quotas.any(|entry| demand.is_bound_by(quota_of(entry))) && (write.old.is_none() || !is_free())).then_some(demand)
+    (quotas.any(|entry| demand.is_bound_by(&quota_of(entry))) && (write.old.is_none() || !is_free())).then_some(demand)
 }
 
 /// The charges to those quotas of a snapshot that a write uses more of; an error when one refuses it.
@@ -52,8 +53,8 @@ pub(super) async fn current(api: &Api, request: &Request<'_>, demand: &Demand) -
     confirmed.and_then(|snapshot| at(request, demand, &snapshot)).map_err(WriteError::OnSnapshot)
 }
 
-fn quota_of(entry: &Entry) -> &ResourceQuota {
-    ResourceQuota::of(cached_forms::decoded(entry))
+fn quota_of(entry: &Entry) -> ResourceQuota {
+    ResourceQuota::from_json(cached_forms::decoded(entry))
 }
 
 /// A version of a quota as admission reads it, and as the state machine does.
@@ -62,9 +63,12 @@ struct Parsed {
     usage: Option<Usage>,
 }
 
-fn parsed(entry: &Entry) -> &Parsed {
-    let parse = || Parsed { account: Account::of(quota_of(entry)), usage: Usage::of(entry) };
-    cached_forms::derived(entry, parse).expect("nothing else is derived from quotas")
+fn parsed(entry: &Entry) -> Arc<Parsed> {
+    cached_forms::cached(entry, Form::Quota, || {
+        let quota = quota_of(entry);
+        // The account holds the quota, and both hold its amounts.
+        (Parsed { account: Account::of(&quota), usage: Usage::of(entry) }, 2 * api_cache::decoded_bytes(quota.json()))
+    })
 }
 
 /// What a write adds to one version of a quota.
@@ -76,7 +80,7 @@ pub(super) struct Charge {
 impl Charge {
     /// The charge for the state machine to add; `None` when it cannot read the amounts.
     pub(super) fn ordered(&self, demand: &Demand) -> Option<raft_state::Charge> {
-        let Parsed { account, usage } = parsed(&self.over);
+        let Parsed { account, usage } = &*parsed(&self.over);
         let item = |(resource, amount): (&str, Quantity)| {
             let limit = demand.limit(account, resource).and_then(amount_of);
             let limit = limit.map_or(Amount::BILLIONTHS_MAX, |limit| limit.billionths);

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use super::default_policy;
-use super::policy::{Policy, RoleRef};
+use super::policy::{Grant, Policy, RoleRef};
 use super::rule::Rule;
 use crate::Identity;
 use crate::authorization::attributes::{Attributes, Decision};
@@ -48,9 +48,11 @@ impl<'a> Rbac<'a> {
 
     pub(crate) fn decide(self, identity: &'a Identity, attributes: Attributes<'a>) -> Decision {
         let mut missing = Vec::new();
-        for (role, reason) in self.grants(identity, attributes.namespace) {
+        for (role, grant) in self.grants(identity, attributes.namespace) {
             match self.role(attributes.namespace, role) {
-                Some(rules) if rules.iter().any(|rule| rule.allows(&attributes)) => return Decision::allow(reason),
+                Some(rules) if rules.iter().any(|rule| rule.allows(&attributes)) => {
+                    return Decision::allow(grant.reason());
+                }
                 Some(_) => {}
                 None => missing.push(role),
             }
@@ -70,7 +72,7 @@ impl<'a> Rbac<'a> {
         (all, not_found(&missing))
     }
 
-    fn grants(self, identity: &'a Identity, namespace: &'a str) -> impl Iterator<Item = (&'a RoleRef, &'a str)> {
+    fn grants(self, identity: &'a Identity, namespace: &'a str) -> impl Iterator<Item = (&'a RoleRef, &'a Grant)> {
         std::iter::once(self.stored).chain(self.defaults).flat_map(|policy| policy.grants(identity, namespace))
     }
 }

@@ -1,7 +1,9 @@
 //! The index of roles and bindings: by namespace, then by subject, so that a request meets only the bindings of its user.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
+use std::sync::Arc;
 
+use api_cache::SmallMap;
 use api_json::Value;
 use api_types::View;
 use api_types::rbac::RoleBinding;
@@ -25,8 +27,30 @@ impl RoleRef {
     }
 }
 
-/// The roles of a subject, each with the descriptions of the bindings that give it.
-type Grants = BTreeMap<RoleRef, BTreeSet<Box<str>>>;
+/// What all subjects of a binding share.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Binding {
+    role: RoleRef,
+    /// The reason of a decision, up to the subject.
+    description: Box<str>,
+}
+
+/// A role that a binding gives to a subject.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Grant {
+    binding: Arc<Binding>,
+    subject: Box<str>,
+}
+
+impl Grant {
+    /// Why the subject is allowed what the role allows.
+    pub(super) fn reason(&self) -> String {
+        [&*self.binding.description, &self.subject].concat()
+    }
+}
+
+/// The grants of a subject, by role.
+type Grants = SmallMap<Grant, ()>;
 
 /// The roles and bindings of a namespace, or of the cluster.
 #[derive(Default)]
@@ -66,7 +90,7 @@ impl Policy {
         }
         for subject in subjects(binding) {
             let of_kind = if subject.is_group { &mut scope.groups } else { &mut scope.users };
-            of_kind.entry(subject.name).or_default().entry(RoleRef::of(binding)).or_default().insert(subject.reason);
+            of_kind.entry(subject.name).or_default().insert(subject.grant, ());
         }
     }
 
@@ -77,13 +101,10 @@ impl Policy {
         if !binding.role_ref().is_present() {
             scope.roles.remove(binding.metadata().name());
         }
-        let role = RoleRef::of(binding);
         for subject in subjects(binding) {
             let of_kind = if subject.is_group { &mut scope.groups } else { &mut scope.users };
             let Some(grants) = of_kind.get_mut(&subject.name) else { continue };
-            if grants.get_mut(&role).is_some_and(|reasons| reasons.remove(&subject.reason) && reasons.is_empty()) {
-                grants.remove(&role);
-            }
+            grants.remove(&subject.grant);
             if grants.is_empty() {
                 of_kind.remove(&subject.name);
             }
@@ -108,19 +129,24 @@ impl Policy {
         scope.roles.get(&role.name).map(Vec::as_slice)
     }
 
-    /// The roles that a user has in a namespace, each with the description of a binding.
+    /// The roles that a user has in a namespace, each with one grant.
     pub(super) fn grants<'a>(
         &'a self,
         identity: &'a Identity,
         namespace: &'a str,
-    ) -> impl Iterator<Item = (&'a RoleRef, &'a str)> {
+    ) -> impl Iterator<Item = (&'a RoleRef, &'a Grant)> {
         let of_scope = move |scope: &'a Scope| {
             let of_groups = identity.all_groups().filter_map(|group| scope.groups.get(group));
-            scope.users.get(identity.user.as_str()).into_iter().chain(of_groups).flatten()
+            scope.users.get(identity.user.as_str()).into_iter().chain(of_groups).flat_map(one_for_each_role)
         };
         let scopes = std::iter::once(&self.cluster).chain(self.namespaces.get(namespace));
-        scopes.flat_map(of_scope).filter_map(|(role, reasons)| Some((role, &**reasons.first()?)))
+        scopes.flat_map(of_scope).map(|grant| (&grant.binding.role, grant))
     }
+}
+
+fn one_for_each_role(grants: &Grants) -> impl Iterator<Item = &Grant> {
+    let mut last = None;
+    grants.keys().filter(move |grant| last.replace(&grant.binding.role) != Some(&grant.binding.role))
 }
 
 impl Index for Policy {
@@ -147,8 +173,7 @@ impl Index for Policy {
 struct Subject {
     is_group: bool,
     name: Box<str>,
-    /// Why it is allowed what the role allows.
-    reason: Box<str>,
+    grant: Grant,
 }
 
 fn subjects(binding: &RoleBinding) -> impl Iterator<Item = Subject> {
@@ -158,6 +183,8 @@ fn subjects(binding: &RoleBinding) -> impl Iterator<Item = Subject> {
         _ => format!("RoleBinding \"{name}/{namespace}\""),
     };
     let (role_kind, role) = (binding.role_ref().kind(), binding.role_ref().name());
+    let description = format!("RBAC: allowed by {by} of {role_kind} {role:?} to ").into();
+    let shared = Arc::new(Binding { role: RoleRef::of(binding), description });
     binding.subjects().iter().map(move |subject| {
         let (kind, name) = (subject.kind(), subject.name());
         let home = Some(subject.namespace()).filter(|own| !own.is_empty()).unwrap_or(namespace);
@@ -165,7 +192,7 @@ fn subjects(binding: &RoleBinding) -> impl Iterator<Item = Subject> {
             "ServiceAccount" => (format!("system:serviceaccount:{home}:{name}"), format!("{name}/{home}")),
             _ => (name.to_owned(), name.to_owned()),
         };
-        let reason = format!("RBAC: allowed by {by} of {role_kind} {role:?} to {kind} {shown:?}");
-        Subject { is_group: kind == "Group", name: name.into(), reason: reason.into() }
+        let grant = Grant { binding: shared.clone(), subject: format!("{kind} {shown:?}").into() };
+        Subject { is_group: kind == "Group", name: name.into(), grant }
     })
 }

@@ -60,8 +60,11 @@ impl<'a, K> Deref for Workload<'a, K> {
 
 impl<'a, K: Selecting> Workload<'a, K> {
     pub(super) fn find(view: &'a View, key: &Key) -> Option<Self> {
-        let object = view.find::<K>(key)?;
-        Some(Self { object, selector: Selector::from_object(object.selector().json()) })
+        view.find(key).map(Self::of)
+    }
+
+    pub(super) fn of(object: Object<'a, K>) -> Self {
+        Self { object, selector: Selector::from_object(object.selector().json()) }
     }
 }
 

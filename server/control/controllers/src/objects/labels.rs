@@ -3,34 +3,29 @@
 use std::fmt;
 use std::sync::Arc;
 
+use api_cache::StringList;
+use api_json::Text;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
-
-/// Key and value.
-pub type Label = (Box<str>, Box<str>);
 
 /// The labels of an object, sorted by key. Most objects have a few, for which a map would take several times the memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Labels(pub(crate) Arc<[Label]>);
+pub struct Labels(pub(crate) Arc<StringList>);
 
 impl Labels {
     /// All keys with their values.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(key, value)| (&**key, &**value))
+        self.0.pairs()
     }
 
     /// The value of a label.
     pub fn get(&self, key: &str) -> Option<&str> {
-        let found = self.0.binary_search_by(|(own, _)| (**own).cmp(key));
-        found.ok().map(|at| &*self.0[at].1)
+        self.0.value_of(key)
     }
 }
 
-impl<K: Into<Box<str>>, V: Into<Box<str>>> FromIterator<(K, V)> for Labels {
-    fn from_iter<I: IntoIterator<Item = (K, V)>>(labels: I) -> Self {
-        let mut all: Vec<Label> = labels.into_iter().map(|(k, v)| (k.into(), v.into())).collect();
-        all.sort_unstable();
-        all.dedup_by(|later, kept| later.0 == kept.0);
-        Self(all.into())
+impl<S: AsRef<str>> FromIterator<(S, S)> for Labels {
+    fn from_iter<I: IntoIterator<Item = (S, S)>>(labels: I) -> Self {
+        Self(Arc::new(StringList::of_pairs(labels.into_iter().collect())))
     }
 }
 
@@ -45,7 +40,7 @@ impl<'de> Deserialize<'de> for Labels {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Labels, A::Error> {
-                let mut all: Vec<Label> = Vec::with_capacity(4);
+                let mut all: Vec<(Text, Text)> = Vec::with_capacity(4);
                 while let Some(entry) = entries.next_entry()? {
                     all.push(entry);
                 }

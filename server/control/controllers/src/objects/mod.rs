@@ -2,6 +2,7 @@
 
 mod job_pod;
 mod labels;
+pub(crate) mod lazy_object;
 mod meta;
 pub mod node;
 mod object;
@@ -14,7 +15,8 @@ mod toleration;
 mod workload;
 
 pub use job_pod::{JOB_TRACKING, JobPod};
-pub use labels::{Label, Labels};
+pub use labels::Labels;
+pub use lazy_object::LazyObject;
 pub use meta::{FOREGROUND, Meta, ORPHAN, Owner};
 pub use node::NodeExt;
 pub use object::{Object, Parsed};

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use api_json::Text;
 use api_kinds::selector::Selector;
 use api_types::apps::{self, DeploymentStrategyType};
 use api_types::core::ReplicationController;
 use api_types::{IntOrString, View};
 
-use super::Meta;
+use super::{LazyObject, Meta};
 
 /// A ReplicaSet, reduced to what controllers read.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct ReplicaSet {
     /// Metadata.
     pub meta: Arc<Meta>,
@@ -20,12 +21,11 @@ pub struct ReplicaSet {
     pub min_ready_s: i64,
     /// `spec.selector`
     pub selector: Selector,
-    /// The complete object. That of a ReplicationController has the same fields, but for the selector.
-    pub object: apps::ReplicaSet,
+    stored: Arc<LazyObject>,
 }
 
 /// A Deployment, reduced to what controllers read.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Deployment {
     /// Metadata.
     pub meta: Arc<Meta>,
@@ -43,8 +43,7 @@ pub struct Deployment {
     pub history_limit: usize,
     /// `spec.progressDeadlineSeconds`
     pub progress_deadline_s: i64,
-    /// The complete object.
-    pub object: apps::Deployment,
+    stored: Arc<LazyObject>,
 }
 
 /// The limits of a rolling update, as numbers of pods.
@@ -58,32 +57,37 @@ pub struct RollingUpdate {
 
 impl ReplicaSet {
     /// Reads a ReplicaSet.
-    pub fn read(object: apps::ReplicaSet, meta: Arc<Meta>) -> Self {
+    pub fn read(object: &apps::ReplicaSet, stored: Arc<LazyObject>, meta: Arc<Meta>) -> Self {
         let selector = Selector::from_object(object.spec().selector().json());
-        Self::of(object, meta, selector)
+        Self::of(object, stored, meta, selector)
     }
 
     /// Reads a ReplicationController, which differs only in its selector.
-    pub fn of_controller(object: &ReplicationController, meta: Arc<Meta>) -> Self {
+    pub fn of_controller(object: &ReplicationController, stored: Arc<LazyObject>, meta: Arc<Meta>) -> Self {
         let selector = Selector::from_map(object.spec().selector().json());
-        Self::of(apps::ReplicaSet::of(object.json()).clone(), meta, selector)
+        Self::of(apps::ReplicaSet::of(object.json()), stored, meta, selector)
     }
 
-    fn of(object: apps::ReplicaSet, meta: Arc<Meta>, selector: Selector) -> Self {
+    fn of(object: &apps::ReplicaSet, stored: Arc<LazyObject>, meta: Arc<Meta>, selector: Selector) -> Self {
         let spec = object.spec();
         let (replicas, min_ready_s) = (spec.replicas().unwrap_or(1), spec.min_ready_seconds().unwrap_or(0));
-        Self { meta, replicas, min_ready_s, selector, object }
+        Self { meta, replicas, min_ready_s, selector, stored }
+    }
+
+    /// The complete object. That of a ReplicationController has the same fields, but for the selector.
+    pub fn object(&self) -> apps::ReplicaSet {
+        self.stored.get()
     }
 
     /// An annotation.
-    pub fn annotation(&self, name: &str) -> Option<&str> {
-        self.object.metadata().annotations().get(name)
+    pub fn annotation(&self, name: &str) -> Option<Text> {
+        self.object().metadata().annotations().get(name).map(Text::from)
     }
 }
 
 impl Deployment {
     /// Reads a Deployment.
-    pub fn read(object: apps::Deployment, meta: Arc<Meta>) -> Self {
+    pub fn read(object: &apps::Deployment, stored: Arc<LazyObject>, meta: Arc<Meta>) -> Self {
         let spec = object.spec();
         let replicas = spec.replicas().unwrap_or(1);
         let rolling = (spec.strategy().type_() != Some(DeploymentStrategyType::Recreate)).then(|| {
@@ -102,8 +106,13 @@ impl Deployment {
             rolling,
             history_limit: spec.revision_history_limit().and_then(|n| usize::try_from(n).ok()).unwrap_or(10),
             progress_deadline_s: spec.progress_deadline_seconds().unwrap_or(600),
-            object,
+            stored,
         }
+    }
+
+    /// The complete object.
+    pub fn object(&self) -> apps::Deployment {
+        self.stored.get()
     }
 }
 

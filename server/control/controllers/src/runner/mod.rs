@@ -39,6 +39,11 @@ const PAGE_MAX: usize = 1024;
 /// The most plans of one controller in flight: enough for their writes to share log entries. Each controller has its own, so
 /// that one whose requests hang in a webhook holds up no other, as that which publishes the webhook's endpoints.
 const IN_FLIGHT_MAX: usize = 64;
+/// A plan counts once more for each so many bytes of its largest body, which bounds those in flight to about 8 MiB. The pods of
+/// one plan share their template.
+const PLAN_WEIGHT_BYTES: usize = 128 << 10;
+/// The most that a plan counts: one that hangs in a webhook leaves room for others.
+const PLAN_WEIGHT_MAX: usize = IN_FLIGHT_MAX / 4;
 
 /// The namespace of keys that stand for a change that a controller's `wakes` has panicked on. Their name is a storage key.
 const UNHANDLED: &str = "/";
@@ -109,10 +114,10 @@ pub struct Runner {
     controllers: Vec<&'static Controller>,
     view: View,
     ready: BTreeSet<Item>,
-    /// Their plans are being carried out.
-    in_flight: BTreeSet<Item>,
-    /// How many of those each controller has.
-    in_flight_counts: Vec<usize>,
+    /// Their plans are being carried out, and have these weights.
+    in_flight: BTreeMap<Item, usize>,
+    /// The sum of those for each controller.
+    in_flight_weights: Vec<usize>,
     /// Items that wait until the plan of another one is carried out, by that other one.
     blocked: BTreeMap<Item, BTreeSet<Item>>,
     /// Items that wait until the view includes this revision.
@@ -162,8 +167,8 @@ impl Runner {
             controllers: controllers.to_vec(),
             view,
             ready: BTreeSet::new(),
-            in_flight: BTreeSet::new(),
-            in_flight_counts: vec![0; controllers.len()],
+            in_flight: BTreeMap::new(),
+            in_flight_weights: vec![0; controllers.len()],
             blocked: BTreeMap::new(),
             awaiting: BTreeMap::new(),
             deferred: BTreeSet::new(),
@@ -338,7 +343,7 @@ impl Runner {
     }
 
     fn wake(&mut self, item: Item) {
-        if !self.in_flight.contains(&item) {
+        if !self.in_flight.contains_key(&item) {
             self.ready.insert(item);
         }
     }
@@ -395,7 +400,10 @@ impl Runner {
             if plan.intents.is_empty() {
                 continue;
             }
-            self.in_flight_counts[item.0] += usize::from(self.in_flight.insert(item.clone()));
+            let largest_bytes = plan.intents.iter().map(Intent::body_bytes).max().unwrap_or(0);
+            let weight = (1 + largest_bytes / PLAN_WEIGHT_BYTES).min(PLAN_WEIGHT_MAX);
+            self.in_flight_weights[item.0] += weight;
+            self.in_flight_weights[item.0] -= self.in_flight.insert(item.clone(), weight).unwrap_or(0);
             found = Some(PendingPlan { controller, row: item.0, key: item.1, plan });
             break;
         }
@@ -415,7 +423,7 @@ impl Runner {
         }
         let dependencies = contain(Part::Controller, || self.dependencies(controller, &item.1));
         let dependencies = dependencies.map_err(|panic| self.set_aside(item.clone(), panic)).ok()?;
-        if let Some(other) = dependencies.iter().find(|other| self.in_flight.contains(other)) {
+        if let Some(other) = dependencies.iter().find(|other| self.in_flight.contains_key(other)) {
             self.blocked.entry(other.clone()).or_default().insert(item.clone());
             return None;
         }
@@ -440,7 +448,7 @@ impl Runner {
     /// Takes the first ready item whose controller has room for another plan.
     fn pop_ready(&mut self) -> Option<Item> {
         let mut item = self.ready.first()?;
-        while self.in_flight_counts[item.0] >= IN_FLIGHT_MAX {
+        while self.in_flight_weights[item.0] >= IN_FLIGHT_MAX {
             item = self.ready.range((item.0 + 1, Key::default())..).next()?;
         }
         self.ready.take(&item.clone())
@@ -485,7 +493,7 @@ impl Runner {
     /// Reports the result of a plan, at a time of the steady clock.
     pub fn done(&mut self, row: usize, key: Key, done: PlanResult, steady_us: i64) {
         let item = (row, key);
-        self.in_flight_counts[row] -= usize::from(self.in_flight.remove(&item));
+        self.in_flight_weights[row] -= self.in_flight.remove(&item).unwrap_or(0);
         for waiting in self.blocked.remove(&item).unwrap_or_default() {
             self.wake(waiting);
         }
@@ -529,7 +537,7 @@ impl Runner {
         }
         self.ready.iter().chain(self.blocked.values().flatten()).for_each(|(row, _)| depths[*row].ready += 1);
         self.deferred.iter().for_each(|(_, (row, _))| depths[*row].ready += 1);
-        self.in_flight.iter().for_each(|(row, _)| depths[*row].in_flight += 1);
+        self.in_flight.keys().for_each(|(row, _)| depths[*row].in_flight += 1);
         let panicking = self.set_aside.keys().filter(|item| !self.failures.contains_key(item));
         self.failures.keys().chain(panicking).for_each(|(row, _)| depths[*row].failing += 1);
         depths

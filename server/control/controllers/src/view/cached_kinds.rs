@@ -2,10 +2,13 @@
 
 use std::sync::LazyLock;
 
+use api_json::Value;
 use api_kinds::Kind;
+use api_types::{View, apps, batch, core};
 use memchr::memmem;
 
 /// The kinds whose complete objects are cached: those with few objects, or that controllers read often. One row each.
+/// `raft_state::store::derived_size` must count them.
 static COMPLETE: &[&Kind] = &[
     &api_kinds::api_registration::API_SERVICE,
     &api_kinds::apps::controller_revision::CONTROLLER_REVISION,
@@ -57,10 +60,55 @@ pub(super) fn is_unparsed(kind: &Kind) -> bool {
     UNPARSED.iter().any(|cached| cached.is(kind))
 }
 
+/// An object without its template of pods; `None` for a kind without one. A template is most of a workload, and only the
+/// workload's own reconciliation reads it.
+pub(super) fn without_template(kind: &Kind, object: &Value) -> Option<Value> {
+    let mut reduced = object.clone();
+    let object = &mut reduced;
+    match kind.kind {
+        "ControllerRevision" => _ = apps::ControllerRevision::of_mut(object).remove(apps::ControllerRevision::DATA),
+        "CronJob" => _ = batch::CronJob::of_mut(object).spec_mut().remove(batch::CronJobSpec::JOB_TEMPLATE),
+        "DaemonSet" => _ = apps::DaemonSet::of_mut(object).spec_mut().remove(apps::DaemonSetSpec::TEMPLATE),
+        "Job" => _ = batch::Job::of_mut(object).spec_mut().remove(batch::JobSpec::TEMPLATE),
+        "ReplicationController" => {
+            _ = core::ReplicationController::of_mut(object)
+                .spec_mut()
+                .remove(core::ReplicationControllerSpec::TEMPLATE);
+        }
+        "StatefulSet" => _ = apps::StatefulSet::of_mut(object).spec_mut().remove(apps::StatefulSetSpec::TEMPLATE),
+        _ => return None,
+    }
+    Some(reduced)
+}
+
 /// Whether an object may have owners, finalizers or a deletion timestamp. The words may also occur elsewhere in it: then its
 /// metadata is cached needlessly.
 pub(super) fn has_relevant_metadata(bytes: &[u8]) -> bool {
     static WORDS: LazyLock<[memmem::Finder<'static>; 3]> =
         LazyLock::new(|| ["\"ownerReferences\"", "\"finalizers\"", "\"deletionTimestamp\""].map(memmem::Finder::new));
     WORDS.iter().any(|word| word.find(bytes).is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+    use raft_state::store::derived_size::derived_bytes;
+
+    use super::*;
+
+    #[test]
+    fn the_budget_counts_what_stays_decoded() {
+        let items = vec![json!({"type": "a", "status": "b"}); 1000];
+        let shapes = [
+            json!({"status": {"conditions": items}}),
+            json!({"spec": {"other": items}}),
+            json!({"metadata": {"ownerReferences": items}}),
+        ];
+        for (kind, shape) in COMPLETE.iter().flat_map(|kind| shapes.iter().map(move |shape| (kind, shape))) {
+            let counted = derived_bytes(kind.key("n", "a").as_bytes(), shape.to_string().as_bytes());
+            let decoded = api_cache::decoded_bytes(shape) as u64;
+            // Both are estimates, and that of the cache is high for small maps.
+            assert!(counted >= decoded * 4 / 5, "{}: {counted} of {decoded}", kind.kind);
+        }
+    }
 }

@@ -6,15 +6,14 @@ use api_json::Value;
 use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
 use api_kinds::{Kind, apps, core, pod};
 use api_types::View;
-use api_types::meta::{ObjectMeta, PartialObjectMetadata};
 use planted_bugs::planted_panic;
 use raft_state::{Entry, Revision};
 use server_scheduler::{Daemon, Node};
 
-use super::cached_kinds::{is_cached, is_unparsed};
+use super::cached_kinds::{is_cached, is_unparsed, without_template};
 use super::indexes::{self, Index};
 use crate::Key;
-use crate::objects::{Deployment, Meta, Pod, ReplicaSet};
+use crate::objects::{Deployment, LazyObject, Meta, Pod, ReplicaSet, lazy_object};
 
 /// What is cached of an object.
 pub(super) enum Decoded {
@@ -32,6 +31,8 @@ pub(super) enum Content {
     Deployment(Arc<Deployment>),
     Whole {
         object: Value,
+        /// Set where `object` lacks its template.
+        complete: Option<Arc<LazyObject>>,
         indexes: Vec<Index>,
         node: Option<Box<Node>>,
         daemon: Option<Box<Daemon>>,
@@ -58,20 +59,21 @@ impl Decoded {
         if !is_cached(kind) {
             return Self::metadata(kind, bytes, revision);
         }
-        let mut object: Value = api_json::from_slice(bytes).ok()?;
-        // No controller reads them, and an update without them keeps them.
-        PartialObjectMetadata::of_mut(&mut object).metadata_mut().remove(ObjectMeta::MANAGED_FIELDS);
+        let object = lazy_object::decode(bytes)?;
+        let lazy = || LazyObject::new(entry, &object);
         let meta = Arc::new(Meta::read(&object, revision));
         let content = if kind.is(&apps::replica_set::REPLICA_SET) {
-            Content::ReplicaSet(Arc::new(ReplicaSet::read(View::from_json(object), meta.clone())))
+            Content::ReplicaSet(Arc::new(ReplicaSet::read(View::of(&object), lazy(), meta.clone())))
         } else if kind.is(&apps::deployment::DEPLOYMENT) {
-            Content::Deployment(Arc::new(Deployment::read(View::from_json(object), meta.clone())))
+            Content::Deployment(Arc::new(Deployment::read(View::of(&object), lazy(), meta.clone())))
         } else {
+            let reduced = without_template(kind, &object);
             Content::Whole {
                 indexes: indexes::of_object(kind, key, &object),
                 node: kind.is(&core::node::NODE).then(|| Box::new(Node::of(&object))),
                 daemon: kind.is(&apps::daemon_set::DAEMON_SET).then(|| Daemon::of(&object)).flatten().map(Box::new),
-                object,
+                complete: reduced.is_some().then(lazy),
+                object: reduced.unwrap_or(object),
             }
         };
         Some(Self::Other(meta, content))

@@ -3,8 +3,10 @@
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
+use api_cache::SmallMap;
+
 /// Values by key, in groups.
-pub(super) struct Groups<G, K, V>(BTreeMap<G, BTreeMap<K, V>>);
+pub(super) struct Groups<G, K, V>(BTreeMap<G, SmallMap<K, V>>);
 
 impl<G, K, V> Default for Groups<G, K, V> {
     fn default() -> Self {
@@ -17,10 +19,10 @@ impl<G: Ord, K: Ord, V> Groups<G, K, V> {
     where
         G: Borrow<Q>,
     {
-        self.0.get(group).into_iter().flatten()
+        self.0.get(group).into_iter().flat_map(SmallMap::iter)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&G, &BTreeMap<K, V>)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&G, &SmallMap<K, V>)> {
         self.0.iter()
     }
 
@@ -29,7 +31,7 @@ impl<G: Ord, K: Ord, V> Groups<G, K, V> {
     }
 
     pub(super) fn remove(&mut self, group: &G, key: &K) {
-        if self.0.get_mut(group).is_some_and(|members| members.remove(key).is_some() && members.is_empty()) {
+        if self.0.get_mut(group).is_some_and(|members| members.remove(key) && members.is_empty()) {
             self.0.remove(group);
         }
     }

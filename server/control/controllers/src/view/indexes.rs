@@ -1,7 +1,8 @@
 //! Secondary indexes of the view: the keys of objects by a value in them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use api_cache::SmallMap;
 use api_json::Value;
 use api_kinds::Kind;
 use api_types::View;
@@ -58,10 +59,10 @@ pub enum Index {
 
 /// The keys in each index.
 #[derive(Default)]
-pub(super) struct Indexes(BTreeMap<Index, BTreeSet<Key>>);
+pub(super) struct Indexes(BTreeMap<Index, SmallMap<Key, ()>>);
 
 impl Indexes {
-    pub(super) fn get(&self, index: &Index) -> Option<&BTreeSet<Key>> {
+    pub(super) fn get(&self, index: &Index) -> Option<&SmallMap<Key, ()>> {
         self.0.get(index)
     }
 
@@ -86,7 +87,7 @@ impl Indexes {
 
     pub(super) fn insert(&mut self, indexes: Vec<Index>, key: &Key) {
         for index in indexes {
-            self.0.entry(index).or_default().insert(key.clone());
+            self.0.entry(index).or_default().insert(key.clone(), ());
         }
     }
 

@@ -5,16 +5,21 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 /// The distinct lists of one type.
-#[derive(Default)]
-pub(super) struct Interner<T> {
-    lists: HashSet<Arc<[T]>>,
+pub(super) struct Interner<T: ?Sized> {
+    lists: HashSet<Arc<T>>,
     /// The number of lists at which those that nobody uses are dropped.
     sweep_at: usize,
 }
 
-impl<T: Eq + Hash> Interner<T> {
+impl<T: ?Sized> Default for Interner<T> {
+    fn default() -> Self {
+        Self { lists: HashSet::new(), sweep_at: 0 }
+    }
+}
+
+impl<T: Eq + Hash + ?Sized> Interner<T> {
     /// Replaces a list by the shared one that equals it.
-    pub(super) fn share(&mut self, list: &mut Arc<[T]>) {
+    pub(super) fn share(&mut self, list: &mut Arc<T>) {
         if let Some(known) = self.lists.get(list) {
             return list.clone_from(known);
         }
@@ -32,7 +37,7 @@ mod tests {
 
     #[test]
     fn equal_lists_are_shared_and_unused_ones_dropped() {
-        let mut interner = Interner::default();
+        let mut interner = Interner::<[i32]>::default();
         let (mut first, mut second) = (Arc::from([0]), Arc::from([0]));
         interner.share(&mut first);
         for passing in 1..100 {

@@ -1,8 +1,10 @@
 //! Lookups of objects by their typed view, which names the kind: `view.find::<Service>(key)`.
 
+use std::sync::Arc;
+
 use super::{Index, View, id_of};
 use crate::Key;
-use crate::objects::{Meta, Object, Parsed, Resource};
+use crate::objects::{LazyObject, Meta, Object, Parsed, Resource};
 
 impl View {
     /// An object of a cached kind, with its metadata.
@@ -10,6 +12,16 @@ impl View {
         let object_ref = (id_of(K::resource()), key.clone());
         let body = K::of(self.whole.get(&object_ref)?);
         Some(Object { kind: K::resource(), meta: self.metas.get(&object_ref)?, body })
+    }
+
+    /// A workload with its template, which all other lookups and changes leave out.
+    pub fn with_template<K: Resource>(&self, key: &Key) -> Option<Parsed<'_, K>> {
+        Some(Parsed { meta: self.meta(K::resource(), key)?, body: self.lazy::<K>(key)?.get() })
+    }
+
+    /// The same, to be decoded when it is read.
+    pub fn lazy<K: Resource>(&self, key: &Key) -> Option<&Arc<LazyObject>> {
+        self.with_templates.get(&(id_of(K::resource()), key.clone()))
     }
 
     /// An object of a kind that is cached as bytes, if its metadata is of interest.

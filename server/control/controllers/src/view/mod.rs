@@ -19,6 +19,7 @@ pub use pods::Pods;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_cache::SmallMap;
 use api_json::Value;
 use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
 use api_kinds::{Kind, Scope, apps, core, pod};
@@ -34,7 +35,7 @@ use self::groups::Groups;
 use self::indexes::Indexes;
 use self::kinds::{Kinds, split_storage_key};
 use crate::aggregated_cache::AggregatedCache;
-use crate::objects::{Deployment, Meta, Owner, Pod, ReplicaSet, service};
+use crate::objects::{Deployment, LazyObject, Meta, Owner, Pod, ReplicaSet, service};
 use crate::{Change, Key, NodeSettings};
 
 /// Kind and key of an object.
@@ -71,8 +72,10 @@ pub struct View {
     pub deployments: BTreeMap<Key, Arc<Deployment>>,
     /// CustomResourceDefinitions without their schemas, by name.
     pub definitions: BTreeMap<String, Arc<Crd>>,
-    /// Complete objects of the kinds with few objects: namespaces, nodes, services, leases …
+    /// Complete objects of the kinds with few objects: namespaces, nodes, services, leases … Workloads lack their templates.
     pub whole: BTreeMap<ObjectRef, Arc<Value>>,
+    /// Those workloads with their templates.
+    with_templates: BTreeMap<ObjectRef, Arc<LazyObject>>,
     /// Nodes, as the scheduler reads them, by name.
     pub nodes: BTreeMap<String, Node>,
     /// What the pods of DaemonSets require of nodes.
@@ -267,7 +270,8 @@ impl View {
             }
             Content::ReplicaSet(set) => drop(self.replica_sets.insert(key.clone(), set)),
             Content::Deployment(deployment) => drop(self.deployments.insert(key.clone(), deployment)),
-            Content::Whole { object, indexes, node, daemon } => {
+            Content::Whole { object, complete, indexes, node, daemon } => {
+                self.with_templates.extend(complete.map(|complete| (object_ref.clone(), complete)));
                 self.nodes.extend(node.map(|node| (key.name.clone(), *node)));
                 self.daemons.extend(daemon.map(|daemon| (key.clone(), *daemon)));
                 if object_ref.0.kind().is(&core::service::SERVICE) {
@@ -343,6 +347,7 @@ impl View {
             } else if kind.is(&apps::daemon_set::DAEMON_SET) {
                 self.daemons.remove(key);
             }
+            self.with_templates.remove(object_ref);
             if let Some(object) = self.whole.remove(object_ref) {
                 self.indexes.remove(indexes::of_object(kind, key, &object), key);
             }
@@ -352,12 +357,12 @@ impl View {
 
     /// The keys in an index.
     pub fn keys(&self, index: Index) -> impl Iterator<Item = &Key> {
-        self.indexes.get(&index).into_iter().flatten()
+        self.indexes.get(&index).into_iter().flat_map(SmallMap::keys)
     }
 
     /// The number of keys in an index.
     pub fn count(&self, index: &Index) -> usize {
-        self.indexes.get(index).map_or(0, BTreeSet::len)
+        self.indexes.get(index).map_or(0, SmallMap::len)
     }
 
     /// The pods in an index.

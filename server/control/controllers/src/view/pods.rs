@@ -4,23 +4,24 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
+use api_cache::StringList;
 use api_json::Text;
 use api_kinds::selector::Selector;
 
 use super::groups::Groups;
 use super::interner::Interner;
 use crate::Key;
-use crate::objects::{Label, Labels, NamedPort, Owner, Pod, Toleration};
+use crate::objects::{Labels, NamedPort, Owner, Pod, Toleration};
 
 /// Pods by key, by node, and those without a controller by their labels.
 #[derive(Default)]
 pub struct Pods {
     namespaces: BTreeMap<String, Namespace>,
     by_node: Groups<Box<str>, Key, Arc<Pod>>,
-    labels: Interner<Label>,
-    owners: Interner<Owner>,
-    ports: Interner<NamedPort>,
-    tolerations: Interner<Toleration>,
+    labels: Interner<StringList>,
+    owners: Interner<[Owner]>,
+    ports: Interner<[NamedPort]>,
+    tolerations: Interner<[Toleration]>,
 }
 
 #[derive(Default)]

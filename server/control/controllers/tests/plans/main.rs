@@ -41,6 +41,8 @@ const NOW_US: i64 = 1_800_000_000_000_000;
 /// A view of objects, with their storage keys without `/registry/`.
 fn view(objects: &[(String, Value)]) -> View {
     const METADATA: &str = "\"metadata\":{";
+    // No plan may depend on the cache. The manager's tests run with one.
+    api_cache::CACHE.set_capacity(0);
     let mut state = State::new(Arc::new(TestKeyring));
     let puts = objects.iter().zip(1..).map(|((key, object), sequence)| {
         let json = object.to_string();

@@ -1,8 +1,10 @@
-//! Tests of the work queues.
+//! Tests of the work queues, and of what they hold of large workloads.
 
-use api_json::json;
+use api_json::{Value, json};
+use api_types::View as _;
+use api_types::apps::StatefulSet;
 use server_controllers::runner::PlanResult;
-use server_controllers::{Controller, Intent, Moment, Plan, Runner};
+use server_controllers::{Controller, Intent, Key, Moment, Plan, Runner};
 
 use super::view;
 
@@ -70,5 +72,35 @@ fn check_at_rest_finds_a_missing_timer() {
             assert!(runner.next(Moment::default()).is_none());
         }
         assert_eq!(runner.missed_work(Moment::default()).len(), missed, "{name}");
+    }
+}
+
+fn workload(plural: &str, number: usize, argument_bytes: usize) -> (String, Value) {
+    let name = format!("w{number}");
+    let labels = json!({"app": name});
+    let container = json!({"name": "c", "args": ["x".repeat(argument_bytes)]});
+    let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [container]}});
+    let object = json!({
+        "metadata": {"namespace": "n", "name": name, "uid": name},
+        "spec": {"selector": {"matchLabels": labels}, "template": template},
+    });
+    (format!("apps/{plural}/n/{name}"), object)
+}
+
+#[test]
+fn a_template_is_decoded_only_on_demand() {
+    let view = view(&[workload("statefulsets", 0, 1)]);
+    let key = Key::new("n", "w0");
+    assert!(!view.body::<StatefulSet>(&key).unwrap().spec().template().is_present());
+    assert!(view.with_template::<StatefulSet>(&key).unwrap().object().spec().template().is_present());
+}
+
+#[test]
+fn fewer_plans_are_in_flight_when_they_are_large() {
+    for (argument_bytes, expected) in [(1, 12), (1_000_000, 8)] {
+        let objects: Vec<_> = (0..12).map(|number| workload("deployments", number, argument_bytes)).collect();
+        let mut runner = Runner::new(view(&objects));
+        let plans = std::iter::from_fn(|| runner.next(Moment::default()));
+        assert_eq!(plans.filter(|plan| plan.controller.name == "deployment-controller").count(), expected);
     }
 }

@@ -181,6 +181,8 @@ impl Dispatcher {
         {
             let version = PartialObjectMetadata::of(&stored).metadata().text(ObjectMeta::RESOURCE_VERSION);
             PartialObjectMetadata::of_mut(&mut patch).metadata_mut().set_resource_version(version);
+            // Hundreds of requests may be waiting.
+            drop(stored);
             match self.call(resource, key, Verb::Merge { subresource: "status", patch, at: None }).await {
                 Err(status) if status.reason == StatusReason::Conflict && retries.next().is_some() => {}
                 result => return result.map(drop),

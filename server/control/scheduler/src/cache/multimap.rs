@@ -1,9 +1,11 @@
 //! An ordered map to sets, for indexes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+
+use api_cache::SmallMap;
 
 /// A map whose keys go with their last value.
-pub struct MultiMap<K, V>(BTreeMap<K, BTreeSet<V>>);
+pub struct MultiMap<K, V>(BTreeMap<K, SmallMap<V, ()>>);
 
 impl<K, V> Default for MultiMap<K, V> {
     fn default() -> Self {
@@ -15,17 +17,17 @@ impl<K: Ord, V: Ord> MultiMap<K, V> {
     /// Adds a pair, or removes it.
     pub fn set(&mut self, key: K, value: V, is_present: bool) {
         if is_present {
-            self.0.entry(key).or_default().insert(value);
+            self.0.entry(key).or_default().insert(value, ());
         } else if self.0.get_mut(&key).is_some_and(|values| values.remove(&value) && values.is_empty()) {
             self.0.remove(&key);
         }
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&K, &BTreeSet<V>)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&K, &SmallMap<V, ()>)> {
         self.0.iter()
     }
 
     pub fn get<'a>(&'a self, key: &K) -> impl ExactSizeIterator<Item = &'a V> + use<'a, K, V> {
-        self.0.get(key).map(BTreeSet::iter).unwrap_or_default()
+        self.0.get(key).map(SmallMap::iter).unwrap_or_default().map(|(value, ())| value)
     }
 }

@@ -2,15 +2,16 @@
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use api_json::{Text, Value};
 use api_types::core::{ObjectReference, PersistentVolume, PersistentVolumeClaim};
 use api_types::meta::{ObjectMeta, PartialObjectMetadata};
 use api_types::resource::{ResourceClaim, ResourceSlice};
 use api_types::storage::VolumeAttachment;
-use api_types::{View, apps, core, policy, resource, scheduling, storage};
-use bytes::Bytes;
+use api_types::{View, apps, core, policy, resource, scheduling, storage, typed};
 use panic_boundary::{Part, contain};
+use raft_state::Entry;
 
 use super::MultiMap;
 
@@ -147,9 +148,26 @@ fn indexer(resource: Resource) -> Option<Indexer> {
     })
 }
 
+/// What plugins read of an object: of Services and workloads, only the selector.
+fn reduced(resource: Resource, object: Value) -> Value {
+    macro_rules! selector_of {
+        ($group:ident::$kind:ident) => {{
+            let selector = $group::$kind::of(&object).spec().selector();
+            typed!($group::$kind { spec: { selector } }).into_json()
+        }};
+    }
+    match resource {
+        Resource::Service => selector_of!(core::Service),
+        Resource::ReplicationController => selector_of!(core::ReplicationController),
+        Resource::ReplicaSet => selector_of!(apps::ReplicaSet),
+        Resource::StatefulSet => selector_of!(apps::StatefulSet),
+        _ => object,
+    }
+}
+
 #[derive(Default)]
 struct Slot {
-    bytes: Option<Bytes>,
+    entry: Option<Arc<Entry>>,
     parsed: OnceCell<Option<Value>>,
     /// The object as each reservation will leave it, the latest last.
     assumed: Vec<Value>,
@@ -158,9 +176,11 @@ struct Slot {
 impl Slot {
     fn stored(&self) -> Option<&Value> {
         let parse = || {
-            let mut object = PartialObjectMetadata::from_json(api_json::from_slice(self.bytes.as_ref()?).ok()?);
+            let mut object =
+                PartialObjectMetadata::from_json(api_json::from_slice(&self.entry.as_ref()?.value()).ok()?);
             object.get_mut(PartialObjectMetadata::METADATA)?.remove(ObjectMeta::MANAGED_FIELDS);
-            Some(object.into_json())
+            let (resource, _) = Resource::locate(&self.entry.as_ref()?.key)?;
+            Some(reduced(resource, object.into_json()))
         };
         self.parsed.get_or_init(parse).as_ref()
     }
@@ -208,9 +228,9 @@ impl Objects {
         self.get(claim.spec().volume_name())
     }
 
-    /// Sets the stored bytes; `None` for a deletion.
-    pub fn put(&mut self, resource: Resource, key: &str, bytes: Option<Bytes>) {
-        self.change(resource, key, |slot| (slot.bytes, slot.parsed) = (bytes, OnceCell::new()));
+    /// Sets the stored version; `None` for a deletion.
+    pub fn put(&mut self, resource: Resource, key: &str, entry: Option<Arc<Entry>>) {
+        self.change(resource, key, |slot| (slot.entry, slot.parsed) = (entry, OnceCell::new()));
     }
 
     /// Shows `object` in place of the stored one, until [`Objects::forget`].
@@ -241,7 +261,7 @@ impl Objects {
         index(slot, false);
         change(slot);
         index(slot, true);
-        if slot.bytes.is_none() && slot.assumed.is_empty() {
+        if slot.entry.is_none() && slot.assumed.is_empty() {
             slots.remove(key);
         }
     }

@@ -40,7 +40,7 @@ impl Scheduler {
                 self.put_node(key, contain(Part::View, read).ok().flatten().map(Arc::new));
             }
             _ => {
-                self.cluster.objects.put(resource, key, live.map(|entry| entry.bytes()));
+                self.cluster.objects.put(resource, key, live.cloned());
                 // Prepared classes have read these.
                 if matches!(
                     resource,

@@ -97,7 +97,7 @@ fn scale(view: &View, kind: &'static Kind, set: &ReplicaSet, pods: &[&Pod], now:
     let mut budget = now.recall::<EventBudget>().copied().unwrap_or_default();
     let mut event = |reason, message| budget.take(now).then(|| Intent::normal(kind, &set.meta, reason, message));
     if active.len() < wanted {
-        let pod = pod_from_template(set.object.spec().template(), kind, &set.meta);
+        let pod = pod_from_template(set.object().spec().template(), kind, &set.meta);
         let count = burst(bytes_of(pod.json()), count);
         for pod in std::iter::repeat_n(pod, count) {
             plan.push(Intent::create(&set.meta.namespace, "", pod));
@@ -142,7 +142,8 @@ fn failure_conditions(set: &ReplicaSet, is_scaling: bool, now: &Now) -> Option<L
     const FAILURE: &str = "ReplicaFailure";
     let refused = |(verb, reason)| Some((reason, now.refused(verb).filter(|_| is_scaling)?));
     let failure = [("create", "FailedCreate"), ("delete", "FailedDelete")].into_iter().find_map(refused);
-    let stored = set.object.status().conditions();
+    let object = set.object();
+    let stored = object.status().conditions();
     match (failure, stored.condition(FAILURE)) {
         (Some((reason, message)), None) => {
             let mut all = stored.clone();
@@ -198,7 +199,8 @@ fn status(
     now_us: i64,
     plan: &mut Plan,
 ) {
-    let labels = set.object.spec().template().metadata().labels();
+    let object = set.object();
+    let labels = object.spec().template().metadata().labels();
     let count = |holds: &dyn Fn(&Pod) -> bool| pods.iter().map(|pod| i64::from(holds(pod))).sum::<i64>();
     let labelled = count(&|pod| pod.active() && labels.iter().all(|(k, v)| pod.meta.labels.get(k) == Some(v)));
     let mut wanted = typed!(ReplicaSetStatus {
@@ -225,7 +227,8 @@ fn status(
             plan.again_at(at);
         }
     }
-    let current = set.object.status().json();
+    let object = set.object();
+    let current = object.status().json();
     let differs = wanted.json().as_object().into_iter().flatten().any(|(field, value)| match value {
         Value::Null => current[field].as_i64().unwrap_or(0) != 0,
         value => current[field] != *value,

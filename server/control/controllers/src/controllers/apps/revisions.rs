@@ -11,7 +11,7 @@ use api_types::meta::{ObjectMeta, PartialObjectMetadata};
 use api_types::{Field, View as _, typed};
 
 use crate::controllers::ownership::{Workload, managed_by};
-use crate::objects::{HasStatus, Meta};
+use crate::objects::{HasStatus, LazyObject, Meta};
 use crate::{Intent, Key, Plan, View};
 
 /// The label of a pod that names the revision it was made of.
@@ -66,10 +66,22 @@ pub(super) struct Revision {
     pub(super) meta: Arc<Meta>,
     /// Counts up; the newest is in force.
     number: i64,
-    /// The template of pods.
-    pub(super) template: PodTemplateSpec,
+    stored: Arc<LazyObject>,
     /// Whether it holds the template that the workload has.
     pub(super) is_current: bool,
+}
+
+impl Revision {
+    /// The template of pods. The revision's data is a patch of a workload `K`.
+    pub(super) fn template<K: Revisioned>(&self) -> PodTemplateSpec {
+        let mut template = K::of(self.stored.get::<ControllerRevision>().data()).template().clone();
+        if let Some(fields) = template.json_mut().as_object_mut() {
+            fields.remove(DIRECTIVE);
+        }
+        // Kubernetes up to 1.33 wrote `creationTimestamp: null` into every template.
+        drop_null_creation_times(template.json_mut());
+        template
+    }
 }
 
 /// All templates that are remembered, the earliest first.
@@ -99,15 +111,9 @@ pub(super) fn history<K: Revisioned>(
         let meta = view.meta(id.kind(), key)?.clone();
         let is_own = meta.controller().is_some_and(|owner| owner.uid == *uid) && !meta.deleting;
         let object = view.body::<ControllerRevision>(key).filter(|_| is_own && workload.selects(&meta))?;
-        // The data is a patch of the workload.
-        let mut template = K::of(object.data()).template().clone();
-        if let Some(fields) = template.json_mut().as_object_mut() {
-            fields.remove(DIRECTIVE);
-        }
-        // Kubernetes up to 1.33 wrote `creationTimestamp: null` into every template.
-        drop_null_creation_times(template.json_mut());
-        let is_current = template == *workload.template();
-        Some(Revision { meta, number: object.revision().unwrap_or(0), template, is_current })
+        let stored = view.lazy::<ControllerRevision>(key)?.clone();
+        let revision = Revision { meta, number: object.revision().unwrap_or(0), stored, is_current: false };
+        Some(Revision { is_current: revision.template::<K>() == *workload.template(), ..revision })
     };
     let kept = view.dependents(uid).filter(|(id, _)| std::ptr::eq(id.kind(), &CONTROLLER_REVISION));
     let mut revisions: Vec<Revision> = kept.filter_map(read).collect();
@@ -150,7 +156,7 @@ fn drop_null_creation_times(value: &mut Value) {
 /// the one that wrote the revision is no reason to replace pods.
 fn is_same_by_default<K: Revisioned>(workload: &Workload<'_, K>, revision: &Revision) -> bool {
     let mut restored = workload.body.clone();
-    restored.set_template(&revision.template);
+    restored.set_template(&revision.template::<K>());
     (workload.kind.strategy.default)(restored.json_mut());
     restored.template() == workload.template()
 }

@@ -87,7 +87,8 @@ struct Reconciliation<'a> {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(cron_job) = view.find::<CronJob>(key) else { return Plan::default() };
+    let Some(complete) = view.with_template::<CronJob>(key) else { return Plan::default() };
+    let cron_job = complete.object();
     let (active, last_us) = (cron_job.status().active().to_vec(), cron_job.status().last_schedule_time().us());
     let mut sync = Reconciliation { cron_job, now, active, last_us, plan: Plan::default(), reported: Vec::new() };
     let schedule = SeenSchedule::of(cron_job, now);

@@ -47,9 +47,10 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(workload) = Workload::<DaemonSet>::find(view, key).filter(|set| !set.meta.deleting) else {
+    let Some(complete) = view.with_template::<DaemonSet>(key).filter(|set| !set.meta.deleting) else {
         return Plan::default();
     };
+    let workload = Workload::of(complete.object());
     let mut plan = Plan { observation: now.last.clone(), ..Plan::default() };
     let Some(daemon) = view.daemons.get(key) else { return plan };
     ownership::claim(view, &workload, |_| true, &mut plan);

@@ -132,7 +132,9 @@ fn claim(view: &View, deployment: &Deployment, versions: &[Version], plan: &mut 
 
 /// Whether a ReplicaSet was made of the Deployment's template: the label that tells versions apart does not count.
 fn same_template(deployment: &Deployment, set: &ReplicaSet) -> bool {
-    let (mut ours, theirs) = (deployment.object.spec().template().clone(), set.object.spec().template());
+    let mut ours = deployment.object().spec().template().clone();
+    let object = set.object();
+    let theirs = object.spec().template();
     // Added to ours, not removed from theirs: that would leave empty labels, which differ from absent ones.
     if let Some(hash) = theirs.metadata().labels().get(HASH) {
         ours.metadata_mut().labels_mut().insert(HASH, hash);
@@ -143,8 +145,8 @@ fn same_template(deployment: &Deployment, set: &ReplicaSet) -> bool {
 /// A name for a template: FNV-1a over its text, in letters that make no words.
 fn template_hash(deployment: &Deployment) -> String {
     const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
-    let collisions = deployment.object.status().collision_count().unwrap_or(0);
-    let text = format!("{}{collisions}", deployment.object.spec().template().json());
+    let collisions = deployment.object().status().collision_count().unwrap_or(0);
+    let text = format!("{}{collisions}", deployment.object().spec().template().json());
     let mut hash = text.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     let mut name = String::new();
     for _ in 0..10 {
@@ -155,7 +157,7 @@ fn template_hash(deployment: &Deployment) -> String {
 }
 
 fn annotations(deployment: &Deployment, revision: i64) -> MapOf<String> {
-    let mut annotations = deployment.object.metadata().annotations().clone();
+    let mut annotations = deployment.object().metadata().annotations().clone();
     annotations.retain(|name, _| !OWN.contains(&name));
     annotations.insert(REVISION, revision.to_string());
     annotations
@@ -176,7 +178,7 @@ fn create(
     let name = format!("{prefix}-{hash}");
     if view.replica_sets.contains_key(&Key::new(namespace, &name)) {
         // Another template, or another's ReplicaSet, has this name: the next look draws another.
-        let count = deployment.object.status().collision_count().unwrap_or(0) + 1;
+        let count = deployment.object().status().collision_count().unwrap_or(0) + 1;
         plan.push(Intent::PatchStatus {
             target: Target::of(&DEPLOYMENT, namespace, &deployment.meta.name),
             at: None,
@@ -184,9 +186,9 @@ fn create(
         });
         return None;
     }
-    let mut template = deployment.object.spec().template().clone();
+    let mut template = deployment.object().spec().template().clone();
     template.metadata_mut().labels_mut().insert(HASH, &hash);
-    let mut selector = deployment.object.spec().selector().clone();
+    let mut selector = deployment.object().spec().selector().clone();
     selector.match_labels_mut().insert(HASH, hash);
     let mut annotations = annotations(deployment, revision);
     let (desired, max) = bounds(deployment);
@@ -211,11 +213,12 @@ fn create(
 /// The revisions that a ReplicaSet has had once it gets another: the earliest are forgotten when they are too many.
 fn history(set: &ReplicaSet) -> Option<String> {
     let last = set.annotation(REVISION).filter(|last| last.len() < HISTORY_MAX)?;
-    let mut earlier = set.annotation(HISTORY).unwrap_or_default();
+    let history = set.annotation(HISTORY).unwrap_or_default();
+    let mut earlier = history.as_str();
     while earlier.len() + 1 + last.len() > HISTORY_MAX {
         earlier = earlier.split_once(',').map_or("", |(_, later)| later);
     }
-    Some(if earlier.is_empty() { last.to_owned() } else { format!("{earlier},{last}") })
+    Some(if earlier.is_empty() { last.into() } else { format!("{earlier},{last}") })
 }
 
 /// The version in force has the highest revision: after an undo, an old ReplicaSet gets a new number.
@@ -227,7 +230,9 @@ fn promote(deployment: &Deployment, versions: &[Version], index: usize, newest: 
     let set = &version.set;
     let mut change = MapOf::<String>::default();
     change.extend(history(set).filter(|_| revision != mine).map(|history| (HISTORY, history)));
-    change.extend(annotations(deployment, revision).iter().filter(|(name, value)| set.annotation(name) != Some(value)));
+    let object = set.object();
+    let held = object.metadata().annotations();
+    change.extend(annotations(deployment, revision).iter().filter(|(name, value)| held.get(name) != Some(value)));
     let ready_differs = set.min_ready_s != deployment.min_ready_s;
     if !change.is_empty() || ready_differs {
         let mut patch = typed!(apps::ReplicaSet { metadata: { uid: set.meta.uid, annotations: change } });
@@ -237,7 +242,7 @@ fn promote(deployment: &Deployment, versions: &[Version], index: usize, newest: 
         plan.patch(Target::of(&REPLICA_SET, &set.meta.namespace, &set.meta.name), set.meta.revision, patch.into_json());
     }
     let (meta, revision) = (&deployment.meta, revision.to_string());
-    if deployment.object.metadata().annotations().at(REVISION) != revision {
+    if deployment.object().metadata().annotations().at(REVISION) != revision {
         // Through the status, as in Kubernetes: any other change of an annotation raises the generation.
         let patch = typed!(apps::Deployment { metadata: { uid: meta.uid, annotations: { REVISION => revision } } });
         let target = Target::of(&DEPLOYMENT, &meta.namespace, &meta.name);

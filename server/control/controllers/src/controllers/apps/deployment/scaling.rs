@@ -19,7 +19,7 @@ pub(super) fn resized(deployment: &Deployment, versions: &[Version], current: Op
         // There is never to be more than one: who goes is up to the strategy.
         return deployment.paused.then(|| versions.iter().map(|version| version.set.replicas).collect());
     }
-    let total = deployment.object.status().replicas().unwrap_or(0);
+    let total = deployment.object().status().replicas().unwrap_or(0);
     let part = |version: &Version| Part {
         requested: version.set.replicas,
         active: version.active,

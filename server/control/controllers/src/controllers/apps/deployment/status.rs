@@ -31,7 +31,7 @@ pub(super) enum NewSet<'a> {
 /// Plans the write of the status, if it differs.
 pub(super) fn report(deployment: &Deployment, versions: &[Version], new: NewSet<'_>, now_us: i64, plan: &mut Plan) {
     let mut status = counts(deployment, versions, new);
-    let mut conditions = Conditions { all: deployment.object.status().conditions().clone(), now_us };
+    let mut conditions = Conditions { all: deployment.object().status().conditions().clone(), now_us };
     let minimum = deployment.replicas - deployment.rolling.map_or(0, |bounds| bounds.unavailable);
     if status.available_replicas().unwrap_or(0) >= minimum {
         conditions.set("Available", True, "MinimumReplicasAvailable", "Deployment has minimum availability.");
@@ -48,13 +48,14 @@ pub(super) fn report(deployment: &Deployment, versions: &[Version], new: NewSet<
     } else if !deployment.meta.deleting {
         track_progress(deployment, &status, new, &mut conditions, plan);
     }
-    match versions.iter().rev().find_map(|version| version.set.object.status().conditions().condition(REPLICA_FAILURE))
-    {
+    let failure = |version: &Version| version.set.object().status().conditions().condition(REPLICA_FAILURE).cloned();
+    match versions.iter().rev().find_map(failure) {
         Some(failure) => conditions.set(REPLICA_FAILURE, True, failure.reason(), failure.message()),
         None => conditions.all.remove_condition(REPLICA_FAILURE),
     }
     status.set_conditions(conditions.all);
-    let stored = deployment.object.status().json();
+    let object = deployment.object();
+    let stored = object.status().json();
     if status.json().as_object().into_iter().flatten().any(|(field, value)| stored[field] != *value) {
         plan.push(Intent::write_status::<apps::Deployment>(&deployment.meta, None, status));
     }
@@ -83,7 +84,8 @@ fn track_progress(
     conditions: &mut Conditions,
     plan: &mut Plan,
 ) {
-    let last = deployment.object.status().conditions().condition(PROGRESSING);
+    let object = deployment.object();
+    let last = object.status().conditions().condition(PROGRESSING);
     let reason = last.map_or("", DeploymentCondition::reason);
     let subject = match new {
         NewSet::Found(version) => format!("ReplicaSet {:?}", version.set.meta.name),
@@ -104,7 +106,7 @@ fn track_progress(
         // Scaling, or the loss of a pod, after a complete rollout is no rollout, and has no deadline.
         NewSet::Found(_) if reason == COMPLETE && old_pods(status) == 0 => {}
         _ if reason == PAUSED => conditions.set(PROGRESSING, Unknown, "DeploymentResumed", "Deployment is resumed"),
-        _ if matches!(reason, "" | COMPLETE) || has_progressed(deployment.object.status(), status) => {
+        _ if matches!(reason, "" | COMPLETE) || has_progressed(deployment.object().status(), status) => {
             conditions.renew(PROGRESSING, True, "ReplicaSetUpdated", &format!("{subject} is progressing."));
         }
         _ if reason == TIMED_OUT => {}

@@ -62,8 +62,8 @@ pub(super) fn scaled(deployment: &Deployment, set: &str, from: i64, to: i64) -> 
 pub(super) fn resize(deployment: &Deployment, version: &Version, replicas: i64, plan: &mut Plan) {
     let set = &version.set;
     let (desired, max) = bounds(deployment);
-    let annotated =
-        set.annotation(DESIRED) == Some(&desired.to_string()) && set.annotation(MAX) == Some(&max.to_string());
+    let annotated = set.annotation(DESIRED).as_deref() == Some(&desired.to_string())
+        && set.annotation(MAX).as_deref() == Some(&max.to_string());
     if set.replicas == replicas && (annotated || replicas == 0) {
         return;
     }

@@ -36,8 +36,9 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     let is_pod = change.is(&POD);
     if change.new.is_none() && (is_pod || change.is(&PERSISTENT_VOLUME_CLAIM)) {
         let name = &change.key.name;
-        let sets =
-            view.list(&STATEFUL_SET, &change.key.namespace).filter_map(|(key, _)| Some((key, Set::find(view, key)?)));
+        let sets = view
+            .list(&STATEFUL_SET, &change.key.namespace)
+            .filter_map(|(key, _)| Some((key, Set::of(view.find(key)?))));
         let waiting =
             sets.filter(|(_, set)| if is_pod { set.ordinal(name).is_some() } else { claims::is_of(set, name) });
         keys.extend(waiting.map(|(key, _)| key.clone()));
@@ -48,7 +49,8 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let now_us = now.wall_us;
     let mut plan = Plan::default();
-    let Some(set) = Set::find(view, key) else { return plan };
+    let Some(complete) = view.with_template(key) else { return plan };
+    let set = Set::of(complete.object());
     ownership::claim(view, &set.workload, |pod| set.ordinal(&pod.meta.name).is_some(), &mut plan);
     if !plan.intents.is_empty() {
         // What is decided about pods is decided about all of them.

@@ -5,8 +5,8 @@ use api_types::apps::{PodManagementPolicyType, StatefulSet, StatefulSetSpec};
 
 use crate::controllers::apps::revisions;
 use crate::controllers::ownership::Workload;
-use crate::objects::{Phase, Pod};
-use crate::{Intent, Key, Plan, View};
+use crate::objects::{Object, Phase, Pod};
+use crate::{Intent, Plan};
 
 pub(super) const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 pub(super) const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
@@ -30,16 +30,16 @@ pub(super) struct Member<'a> {
 }
 
 impl<'a> Set<'a> {
-    pub(super) fn find(view: &'a View, key: &Key) -> Option<Self> {
-        let workload = Workload::<StatefulSet>::find(view, key)?;
+    pub(super) fn of(object: Object<'a, StatefulSet>) -> Self {
+        let workload = Workload::of(object);
         let spec = workload.body.spec();
-        Some(Self {
+        Self {
             replicas: spec.replicas().unwrap_or(1),
             start: spec.ordinals().start().unwrap_or(0),
             is_parallel: spec.pod_management_policy() == Some(PodManagementPolicyType::Parallel),
             min_ready_s: spec.min_ready_seconds().unwrap_or(0),
             workload,
-        })
+        }
     }
 
     pub(super) fn spec(&self) -> &'a StatefulSetSpec {

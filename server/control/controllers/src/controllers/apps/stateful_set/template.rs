@@ -19,7 +19,7 @@ pub(super) fn pod(set: &Set<'_>, history: &History, ordinal: i64) -> Intent {
         history.newest()
     };
     let (name, owner) = (set.pod_name(ordinal), set.workload.meta);
-    let mut pod = pod_from_template(&revision.template, set.workload.kind, owner);
+    let mut pod = pod_from_template(&revision.template::<api_types::apps::StatefulSet>(), set.workload.kind, owner);
     fill!(pod,
         api_version: "v1",
         kind: "Pod",

@@ -55,8 +55,13 @@ fn adopters(view: &View, meta: &Meta) -> Vec<Key> {
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
     let Some(object) = view.find::<batch::Job>(key) else { return plan };
+    if finished(&object).is_some() {
+        return plan;
+    }
+    let Some(complete) = view.with_template::<batch::Job>(key) else { return plan };
+    let object = complete.object();
     let job = Job::read(object);
-    if job.is_managed_elsewhere() || finished(&object).is_some() {
+    if job.is_managed_elsewhere() {
         return plan;
     }
     let pods = claim(view, &job, &mut plan);
