@@ -7,6 +7,7 @@ use api_types::meta::PartialObjectMetadata;
 use api_types::{View, fill};
 use axum::Router;
 use axum::body::Body;
+use futures::TryStreamExt;
 use http::{Method, Request, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
@@ -39,7 +40,13 @@ impl Client {
         let request = request.extension(Identity::new(format!("system:{NAME}"), vec!["system:masters".to_owned()]));
         let body = if body.is_null() { Body::empty() } else { body.to_string().into() };
         let response = self.0.clone().oneshot(request.body(body)?).await?;
-        let (status, body) = (response.status(), axum::body::to_bytes(response.into_body(), usize::MAX).await?);
+        let status = response.status();
+        // Chunks are copied and dropped, because the next one may wait for their memory.
+        let mut chunks = response.into_body().into_data_stream();
+        let mut body = Vec::new();
+        while let Some(chunk) = chunks.try_next().await? {
+            body.extend_from_slice(&chunk);
+        }
         let answer: Value = api_json::from_slice(&body).unwrap_or_default();
         match status {
             _ if status.is_success() => Ok(Some(answer)),

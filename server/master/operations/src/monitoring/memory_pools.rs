@@ -95,7 +95,9 @@ impl MemoryPools {
             _ => {}
         }
         self.requests.resize(request_bytes(limit_bytes) as usize, is_under_pressure);
-        //DERIVED1
+        if let Some(api) = &self.api {
+            api.cache.set_capacity(self.cache_bytes() as usize);
+        }
     }
 
     /// The rows of the metric.
@@ -104,7 +106,7 @@ impl MemoryPools {
         let row = |name, used_bytes, capacity_bytes| PoolUsage { name, used_bytes, capacity_bytes };
         [
             row("store", store.map_or(0, |store| store.used_bytes), store.map_or(0, |store| store.budget_bytes)),
-            row("cache", 0, self.cache_bytes()),
+            row("cache", self.api.as_ref().map_or(0, |api| api.cache.used_bytes() as u64), self.cache_bytes()),
             row("requests", self.requests.used_bytes() as u64, self.requests.capacity_bytes() as u64),
             row("heap", heap_bytes().unwrap_or(0), heap_threshold(self.limit(), false)),
         ]
