@@ -26,6 +26,7 @@ mod scheduler;
 mod source;
 mod status;
 mod target;
+mod target_error;
 mod transfer;
 
 use std::path::PathBuf;
@@ -44,6 +45,7 @@ pub use scheduler::{BackupPlan, BackupScheduler};
 pub use source::BackupSource;
 pub use status::{BackupMetrics, BackupReport, BackupStatus};
 pub use target::BackupTarget;
+pub use target_error::TargetErrorKind;
 
 /// When to make backups, where to keep them, for how long.
 #[derive(Clone, Debug, clap::Args)]

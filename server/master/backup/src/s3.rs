@@ -285,7 +285,7 @@ impl Bucket {
             response = loop {
                 if let Err(last) = retries.wait_to_retry(error).await {
                     // The reader may be gone.
-                    let _ = send.send(Err(io::Error::other(format!("{last:#}")))).await;
+                    let _ = send.send(Err(io::Error::other(last))).await;
                     return;
                 }
                 match self.open(&key, at, tag.as_deref()).await {

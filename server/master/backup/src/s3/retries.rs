@@ -6,6 +6,8 @@ use anyhow::{Error, anyhow};
 use http::StatusCode;
 use tokio::time::Instant;
 
+use crate::target_error::{TargetError, TargetErrorKind};
+
 /// When a request is sent again, and when not any longer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RetryPolicy {
@@ -30,8 +32,7 @@ impl RetryPolicy {
 #[derive(Debug)]
 pub(super) struct RequestError {
     error: Error,
-    /// Whether the same request may succeed later.
-    is_transient: bool,
+    kind: TargetErrorKind,
     /// As the store's XML names it.
     pub(super) code: String,
 }
@@ -40,12 +41,19 @@ impl RequestError {
     /// What the store answered, with the code and the words of its XML.
     pub(super) fn answered(status: StatusCode, xml: &str) -> Self {
         let code = xml_element(xml, "Code").unwrap_or_default().to_owned();
-        Self { error: anyhow!("{status}: {}", error_text(xml)), is_transient: is_transient(status, &code), code }
+        let kind = if is_transient(status, &code) {
+            TargetErrorKind::Unavailable
+        } else if code == "NoSuchKey" {
+            TargetErrorKind::Missing
+        } else {
+            TargetErrorKind::Refused
+        };
+        Self { error: anyhow!("{status}: {}", error_text(xml)), kind, code }
     }
 
     /// An error that no retry helps against.
     pub(super) fn permanent(error: impl Into<Error>) -> Self {
-        Self { error: error.into(), is_transient: false, code: String::new() }
+        Self { error: error.into(), kind: TargetErrorKind::Refused, code: String::new() }
     }
 }
 
@@ -58,7 +66,7 @@ impl From<api_http::Error> for RequestError {
 
 impl From<Error> for RequestError {
     fn from(error: Error) -> Self {
-        Self { error, is_transient: true, code: String::new() }
+        Self { error, kind: TargetErrorKind::Unavailable, code: String::new() }
     }
 }
 
@@ -103,10 +111,10 @@ impl Retries {
     ///
     /// # Errors
     /// With the error, when there is to be no other attempt.
-    pub(super) async fn wait_to_retry(&mut self, error: RequestError) -> Result<(), Error> {
-        let RequestError { error, is_transient, .. } = error;
-        if !is_transient || self.since.elapsed() + self.pause >= self.patience.limit {
-            return Err(error);
+    pub(super) async fn wait_to_retry(&mut self, error: RequestError) -> Result<(), TargetError> {
+        let RequestError { error, kind, .. } = error;
+        if kind != TargetErrorKind::Unavailable || self.since.elapsed() + self.pause >= self.patience.limit {
+            return Err(TargetError { kind, cause: error });
         }
         tracing::warn!("retrying the S3 request in {} ms: {error:#}", self.pause.as_millis());
         tokio::time::sleep(self.pause).await;
@@ -167,7 +175,7 @@ mod tests {
         let check = |status: u16, code: &str, expected: bool| {
             let xml = format!("<Error><Code>{code}</Code></Error>");
             let error = RequestError::answered(StatusCode::from_u16(status).unwrap(), &xml);
-            assert_eq!(error.is_transient, expected, "{error:?}");
+            assert_eq!(error.kind == TargetErrorKind::Unavailable, expected, "{error:?}");
         };
         check(503, "SlowDown", true);
         check(500, "InternalError", true);
