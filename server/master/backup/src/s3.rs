@@ -10,9 +10,12 @@ mod mock;
 mod retries;
 #[cfg(test)]
 mod tests;
+mod xml;
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -32,6 +35,8 @@ use url::Url;
 
 use self::credentials::CredentialSource;
 use self::retries::{RequestError, Retries, RetryPolicy, retry};
+use self::xml::in_amazon_namespace;
+use crate::target_error::TargetErrorKind;
 use crate::transfer::{CHUNKS_AHEAD, DownloadChunks, StoredObject, UploadChunks};
 
 /// How long a signed request is good for: clocks differ a little.
@@ -74,6 +79,8 @@ pub struct Bucket {
     credentials: CredentialSource,
     web: HttpClient,
     settings: Settings,
+    /// Whether the store has answered any request. Until then a failure is more likely a wrong address than an outage.
+    has_answered: Arc<AtomicBool>,
 }
 
 /// Sizes and times, which tests make smaller.
@@ -86,6 +93,8 @@ struct Settings {
     complete_limit: Duration,
     /// For backups on their way.
     transfer: RetryPolicy,
+    /// For listings.
+    listing: RetryPolicy,
     /// For everything else.
     question: RetryPolicy,
 }
@@ -97,6 +106,7 @@ impl Default for Settings {
             limits: StallLimits { answer: UPLOADED_LIMIT, ..StallLimits::default() },
             complete_limit: COMPLETE_LIMIT,
             transfer: RetryPolicy::TRANSFER,
+            listing: RetryPolicy::LISTING,
             question: RetryPolicy::QUESTION,
         }
     }
@@ -121,7 +131,31 @@ impl Bucket {
         let endpoint: Url = endpoint.parse().with_context(|| format!("{endpoint} is not a valid URL"))?;
         let bucket = rusty_s3::Bucket::new(endpoint, style, name.to_owned(), args.s3_region.clone())?;
         let web = HttpClient::new(args.s3_ca.as_deref())?.with_proxies(ProxyRules::from_environment());
-        Ok(Self { bucket, prefix: prefix.to_owned(), credentials, web, settings: Settings::default() })
+        Ok(Self {
+            bucket,
+            prefix: prefix.to_owned(),
+            credentials,
+            web,
+            settings: Settings::default(),
+            has_answered: Arc::default(),
+        })
+    }
+
+    /// Reads outlast an outage of a store that is known to exist, because a restore needs thousands of them to succeed.
+    async fn retry_read<T, F: Future<Output = Result<T, RequestError>>>(
+        &self,
+        patient: RetryPolicy,
+        attempt: impl Fn() -> F,
+    ) -> Result<T> {
+        match retry(self.settings.question, &attempt).await {
+            Err(error)
+                if TargetErrorKind::of(&error) == TargetErrorKind::Unavailable
+                    && self.has_answered.load(Ordering::Relaxed) =>
+            {
+                retry(patient, attempt).await
+            }
+            outcome => outcome,
+        }
     }
 
     fn key(&self, name: &str) -> String {
@@ -149,7 +183,7 @@ impl Bucket {
                 action.sign(SIGNED_FOR)
             };
             let ask = || self.ask(Method::GET, &sign);
-            let answer = retry(self.settings.question, ask).await.context("listing")?;
+            let answer = self.retry_read(self.settings.listing, ask).await.context("listing")?;
             let page = ListObjectsV2::parse_response(&answer).context("reading a list")?;
             found.extend(page.contents.into_iter().filter_map(|object| {
                 let name = object.key.strip_prefix(&self.prefix)?.to_owned();
@@ -233,13 +267,13 @@ impl Bucket {
         let answer = api_http::body_within(answer, limits.answer).await?;
         // The store answers before the object is complete: blanks come first, and an error may follow a status of success.
         let answer = String::from_utf8_lossy(&answer);
-        let parsed = CompleteMultipartUploadResponse::parse(answer.trim());
+        let parsed = CompleteMultipartUploadResponse::parse(&in_amazon_namespace(answer.trim()));
         parsed.map(drop).map_err(|_| RequestError::answered(status, &answer))
     }
 
     pub(super) async fn get(&self, name: &str) -> Result<DownloadChunks> {
         let key = self.key(name);
-        let response = retry(self.settings.question, || self.open(&key, 0, None)).await?;
+        let response = self.retry_read(self.settings.transfer, || self.open(&key, 0, None)).await?;
         let (send, receive) = mpsc::channel(CHUNKS_AHEAD);
         tokio::spawn(self.clone().forward(key, response, send));
         Ok(receive)
@@ -299,16 +333,24 @@ impl Bucket {
     pub(super) async fn remove(&self, name: &str) -> Result<()> {
         let key = self.key(name);
         let sign = |keys: &Credentials| self.bucket.delete_object(Some(keys), &key).sign(SIGNED_FOR);
-        retry(self.settings.question, || self.ask(Method::DELETE, &sign)).await.map(drop)
+        match retry(self.settings.question, || self.ask(Method::DELETE, &sign)).await {
+            // Amazon's store reports success for an object that is gone already, and Google's does not.
+            Err(error) if TargetErrorKind::of(&error) == TargetErrorKind::Missing => Ok(()),
+            outcome => outcome.map(drop),
+        }
     }
 
     /// Sends a request without a body, and returns its small answer.
     async fn ask(&self, method: Method, sign: &Signer<'_>) -> Result<String, RequestError> {
         let url = sign(&self.credentials.get().await?);
-        let request =
-            Request::builder().method(method).uri(url.as_str()).body(Bytes::new()).map_err(RequestError::permanent)?;
+        let mut request = Request::builder().method(&method).uri(url.as_str());
+        // Google's store refuses a POST without a length, and hyper sends none for an empty body.
+        if method == Method::POST {
+            request = request.header(header::CONTENT_LENGTH, 0);
+        }
+        let request = request.body(Bytes::new()).map_err(RequestError::permanent)?;
         let answer = api_http::body(self.send(request, self.settings.small()).await?).await?;
-        Ok(String::from_utf8_lossy(&answer).into_owned())
+        Ok(in_amazon_namespace(&String::from_utf8_lossy(&answer)))
     }
 
     /// Uploads a part with its checksum, and returns the headers of the answer.
@@ -322,6 +364,7 @@ impl Bucket {
     /// Sends a signed request. An answer without success is an error, with the store's message.
     async fn send(&self, request: Request<Bytes>, limits: StallLimits) -> Result<Response<Body>, RequestError> {
         let response = self.web.send(request, limits).await?;
+        self.has_answered.store(true, Ordering::Relaxed);
         let status = response.status();
         if status.is_success() {
             return Ok(response);

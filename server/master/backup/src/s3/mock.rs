@@ -1,5 +1,5 @@
 //! A mock of an S3-compatible store, on loopback. It wants signatures and checksums, as a bucket with object lock does, and fails
-//! when a test tells it to.
+//! when a test tells it to. It has the habits of Google's store, because the end-to-end test's SeaweedFS has Amazon's.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -40,6 +40,8 @@ pub(super) enum Call {
 pub(super) enum Fault {
     /// 503, and nothing is done.
     Busy,
+    /// This status and code, and nothing is done.
+    Refuses(u16, &'static str),
     /// The connection ends without an answer, and nothing is done.
     Broken,
     /// It is done, and the connection ends without an answer.
@@ -169,6 +171,7 @@ impl Mock {
         let done = || check(&head, call, &read).unwrap_or_else(|| self.execute(call, &head, read.clone().freeze()));
         match fault {
             Some(Fault::Busy) => Ok(refusal(503, "SlowDown")),
+            Some(Fault::Refuses(status, code)) => Ok(refusal(status, code)),
             Some(Fault::Broken) => Err(broken()),
             Some(Fault::AnswerLost) => {
                 done();
@@ -214,7 +217,7 @@ impl Mock {
                 answer(
                     200,
                     format!(
-                        "<ListBucketResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Name>b</Name><MaxKeys>1000</MaxKeys><IsTruncated>false</IsTruncated>{objects}</ListBucketResult>"
+                        "<ListBucketResult xmlns='http://doc.s3.amazonaws.com/2006-03-01'><Name>b</Name><MaxKeys>1000</MaxKeys><IsTruncated>false</IsTruncated>{objects}</ListBucketResult>"
                     ),
                 )
             }
@@ -226,17 +229,17 @@ impl Mock {
                 state.objects.insert(key, body);
                 answer(200, "")
             }
-            Call::Delete => {
-                state.objects.remove(&key);
-                answer(204, "")
-            }
+            Call::Delete => match state.objects.remove(&key) {
+                Some(_) => answer(204, ""),
+                None => refusal(404, "NoSuchKey"),
+            },
             Call::Create => {
                 let id = format!("upload-{}", state.asked.len());
                 state.uploads.insert(id.clone(), BTreeMap::new());
                 answer(
                     200,
                     format!(
-                        "<InitiateMultipartUploadResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Bucket>b</Bucket><Key>k</Key><UploadId>{id}</UploadId></InitiateMultipartUploadResult>"
+                        "<InitiateMultipartUploadResult><Bucket>b</Bucket><Key>k</Key><UploadId>{id}</UploadId></InitiateMultipartUploadResult>"
                     ),
                 )
             }
@@ -259,10 +262,7 @@ impl Mock {
                     let named = String::from_utf8_lossy(&body).matches("<PartNumber>").count();
                     assert_eq!(named, parts.len(), "all parts are named");
                     state.objects.insert(key, parts.into_values().flatten().collect());
-                    answer(
-                        200,
-                        "<CompleteMultipartUploadResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><ETag>x</ETag></CompleteMultipartUploadResult>",
-                    )
+                    answer(200, "<CompleteMultipartUploadResult><ETag>x</ETag></CompleteMultipartUploadResult>")
                 }
                 None => refusal(404, "NoSuchUpload"),
             },
@@ -275,6 +275,9 @@ fn check(head: &http::request::Parts, call: Call, body: &[u8]) -> Option<Answer>
     let signed = query(head, "X-Amz-SignedHeaders").unwrap_or_default();
     if query(head, "X-Amz-Signature").is_none_or(|signature| signature.len() != 64) || !signed.contains("host") {
         return Some(refusal(403, "AccessDenied"));
+    }
+    if head.method == Method::POST && !head.headers.contains_key(header::CONTENT_LENGTH) {
+        return Some(refusal(411, "MissingContentLength"));
     }
     if !matches!(call, Call::Put | Call::Part) {
         return None;

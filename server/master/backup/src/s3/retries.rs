@@ -23,6 +23,8 @@ impl RetryPolicy {
     /// For transfers of backups: longer than a store is usually away, and shorter than from one backup to the next.
     pub(super) const TRANSFER: Self =
         Self { pause: Duration::from_secs(1), pause_max: Duration::from_secs(60), limit: Duration::from_secs(600) };
+    /// For listings: longer than a store throttles or restarts, and short enough that a master soon reports an outage.
+    pub(super) const LISTING: Self = Self { limit: Duration::from_secs(20), ..Self::QUESTION };
     /// For small requests, for which a person may wait at a terminal.
     pub(super) const QUESTION: Self =
         Self { pause: Duration::from_millis(500), pause_max: Duration::from_secs(4), limit: Duration::from_secs(5) };
@@ -93,13 +95,13 @@ fn is_transient(status: StatusCode, code: &str) -> bool {
 pub(super) struct Retries {
     patience: RetryPolicy,
     pause: Duration,
-    /// The last progress.
-    since: Instant,
+    /// The first failure after the last progress.
+    since: Option<Instant>,
 }
 
 impl Retries {
     pub(super) fn new(patience: RetryPolicy) -> Self {
-        Self { patience, pause: patience.pause, since: Instant::now() }
+        Self { patience, pause: patience.pause, since: None }
     }
 
     /// Restarts the limit and the pauses.
@@ -113,7 +115,9 @@ impl Retries {
     /// With the error, when there is to be no other attempt.
     pub(super) async fn wait_to_retry(&mut self, error: RequestError) -> Result<(), TargetError> {
         let RequestError { error, kind, .. } = error;
-        if kind != TargetErrorKind::Unavailable || self.since.elapsed() + self.pause >= self.patience.limit {
+        if kind != TargetErrorKind::Unavailable
+            || self.since.get_or_insert_with(Instant::now).elapsed() + self.pause >= self.patience.limit
+        {
             return Err(TargetError { kind, cause: error });
         }
         tracing::warn!("retrying the S3 request in {} ms: {error:#}", self.pause.as_millis());

@@ -23,10 +23,18 @@ fn bucket(mock: &Mock, part_bytes: usize) -> Bucket {
         limits: StallLimits { piece: limit, answer: limit },
         complete_limit: limit,
         transfer: patience,
+        listing: patience,
         question: patience,
     };
     let credentials = CredentialSource::Fixed(Credentials::new("key", "secret"));
-    Bucket { bucket, prefix: "at/".to_owned(), credentials, web: HttpClient::new(None).unwrap(), settings }
+    Bucket {
+        bucket,
+        prefix: "at/".to_owned(),
+        credentials,
+        web: HttpClient::new(None).unwrap(),
+        settings,
+        has_answered: Arc::default(),
+    }
 }
 
 /// So many bytes, on their way in chunks.
@@ -85,6 +93,7 @@ async fn a_backup_outlives_every_fault_that_passes() {
     let found = bucket.list("", "").await.unwrap();
     assert_eq!(found.iter().map(|found| (found.name.as_str(), found.bytes)).collect::<Vec<_>>(), [("x", large as u64)]);
     mock.fail(Call::Delete, Fault::Busy);
+    mock.fail(Call::Delete, Fault::AnswerLost);
     bucket.remove("x").await.unwrap();
     assert!(read(&bucket, "x").await.unwrap_err().to_string().contains("NoSuchKey"));
 }
@@ -124,5 +133,24 @@ async fn an_upload_that_is_given_up_leaves_nothing_behind() {
     let refused = bucket.put("x", chunks(2 * PART).1).await.unwrap_err();
     assert!(format!("{refused:#}").contains("SlowDown"), "{refused:#}");
     assert_eq!(mock.open_uploads(), 0);
+    assert!(bucket.list("", "").await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn reads_outlast_an_outage_and_errors_have_a_kind() {
+    let mock = Mock::start().await;
+    let mut bucket = bucket(&mock, PART);
+    bucket.settings.question.limit = Duration::ZERO;
+    bucket.settings.limits = StallLimits::default();
+    let kind = async |fault: Fault| {
+        mock.fail(Call::Get, fault);
+        TargetErrorKind::of(&read(&bucket, "x").await.unwrap_err())
+    };
+    assert_eq!(kind(Fault::Broken).await, TargetErrorKind::Unavailable, "the address may be wrong");
+    assert_eq!(kind(Fault::Busy).await, TargetErrorKind::Missing);
+    assert_eq!(kind(Fault::Broken).await, TargetErrorKind::Missing);
+    assert_eq!(kind(Fault::Refuses(403, "InvalidObjectState")).await, TargetErrorKind::Refused);
+    assert_eq!(kind(Fault::Refuses(404, "NoSuchBucket")).await, TargetErrorKind::Refused);
+    mock.fail(Call::List, Fault::Busy);
     assert!(bucket.list("", "").await.unwrap().is_empty());
 }
