@@ -172,3 +172,36 @@ fn one_version_in_sixteen_is_kept_whole() {
     assert_eq!(whole.collect::<Vec<_>>(), [16, 32]);
     assert_eq!(reader.next_key(b"/registry/", None).unwrap(), Some(Bytes::from(KEYS[0])));
 }
+
+#[test]
+fn a_time_is_found_on_both_sides_of_a_wrong_clock() {
+    // The minute of each write, a minute to search for, and the numbers of writes up to it.
+    let check = |minutes: &[i64], minute: i64, expected: &[u64]| {
+        let mut world = World::new();
+        let start = world.state.snapshot().revision();
+        for (number, minute) in minutes.iter().enumerate() {
+            let json = format!(r#"{{"metadata":{{"n":{number}}}}}"#).into();
+            let action = Action::Put(Payload::Object { json, splice_at: 13 });
+            let write =
+                Command::Object(ObjectCommand { key: KEYS[0].into(), epoch: None, expect: Expect::Any, action });
+            let by = Attribution { time_ms: minute * 60_000, authors: Vec::new(), is_heartbeat: false };
+            world.run(Command::Attributed(by, Box::new(write)));
+        }
+        let live = world.state.snapshot();
+        for mut rows in [world.restored(), world.rows] {
+            let found = HistoryReader::new(&mut rows, &live).unwrap().revisions_at(minute * 60_000).unwrap();
+            assert_eq!(
+                found.iter().map(|revision| revision - start).collect::<Vec<_>>(),
+                expected,
+                "{minutes:?} at {minute}"
+            );
+        }
+    };
+    for error in [43_200, -43_200] {
+        let minutes = [10, 12, 13 + error, 13 + error, 13 + error, 13 + error, 14, 16];
+        for (minute, writes) in [(9, 0), (11, 1), (15, 7), (17, 8)] {
+            check(&minutes, minute, &[writes]);
+        }
+    }
+    check(&[10, 12, 14, 16, 10, 12, 14, 16], 13, &[2, 6]);
+}

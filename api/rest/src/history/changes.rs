@@ -196,7 +196,11 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
         (items, next) = table.read(write).await?;
     }
     let coverage = table.read(|reader| Ok(reader.coverage().clone())).await?;
+    let excluded = coverage.excluded.iter().filter_map(|prefix| KeyParts::of(prefix));
+    let excluded: Vec<String> =
+        excluded.map(|it| format!("{}.{}", it.plural, it.group).trim_end_matches('.').to_owned()).collect();
     let rest = json!({
+        "excluded": excluded,
         "continue": next.map(|after| after.to_string()).unwrap_or_default(),
         "oldest": rfc3339_milli(coverage.floor_time_ms.unwrap_or(api.now_us() / 1000)),
         "oldestRevision": coverage.floor.to_string(),

@@ -35,7 +35,13 @@ impl Moment {
     /// Its revision. For a time before the history begins, that is a revision before the first change.
     pub(super) fn revision(self, reader: &mut HistoryReader<'_>) -> Result<Revision, Status> {
         match self {
-            Self::Time(ms) => Ok(reader.revision_at(ms)?),
+            Self::Time(ms) => match &reader.revisions_at(ms)?[..] {
+                [revision] => Ok(*revision),
+                several => Err(Status::bad_request(format!(
+                    "{} is ambiguous, because a master's clock was set back: give one of the revisions {several:?}",
+                    rfc3339_milli(ms)
+                ))),
+            },
             Self::Revision(revision) => Ok(revision),
         }
     }

@@ -7,6 +7,7 @@
 //! The rows are no part of the state's hash, and builds below feature level 7 neither read nor write them.
 
 mod chain;
+mod clock_steps;
 mod namespace_index;
 mod reader;
 mod recorder;
@@ -15,6 +16,7 @@ mod rows;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use self::clock_steps::ClockStep;
 use self::namespace_index::NamespaceIndex;
 pub use self::reader::{HistoryReader, PastVersion, Scope};
 pub(crate) use self::recorder::Recorder;
@@ -125,6 +127,8 @@ pub struct HistoryDelta {
     pub indexed: Option<Revision>,
     /// Purged keys, each with the revisions of its changes in ascending order.
     pub purged: Vec<(Bytes, Vec<Revision>)>,
+    /// New steps back in time.
+    pub clock_steps: Vec<ClockStep>,
     /// The coverage, when it has changed.
     pub coverage: Option<Coverage>,
     /// The progress, when it has changed.
@@ -136,7 +140,7 @@ impl HistoryDelta {
     pub fn restored(changes: &[(Change, Replaced)]) -> Self {
         let mut by_namespace = NamespaceIndex::default();
         changes.iter().for_each(|(change, _)| by_namespace.add(change));
-        Self { changes: changes.to_vec(), by_namespace, ..Self::default() }
+        Self { changes: changes.to_vec(), by_namespace, clock_steps: clock_steps::between(changes), ..Self::default() }
     }
 
     /// Whether there is nothing to write.

@@ -7,11 +7,14 @@ use bytes::Bytes;
 use super::chain::Chain;
 use super::namespace_index::first_in_row;
 use super::rows::{self, BY_KEY, BY_NAMESPACE, Rows, Unreadable, index_key, seek_revision};
-use super::{Change, Coverage, Operation, Progress, Replaced, namespace_of};
+use super::{Change, Coverage, Operation, Progress, Replaced, clock_steps, namespace_of};
 use crate::Revision;
 use crate::entry::Entry;
 use crate::keyring::Keyring;
 use crate::snapshot::Snapshot;
+
+/// Bounds a search by time: masters whose clocks differ by minutes make the time go back with every other write.
+const PASSES_MAX: usize = 16;
 
 /// The changes that a reader walks.
 #[derive(Clone, Copy, Debug)]
@@ -174,22 +177,56 @@ impl<'a> HistoryReader<'a> {
         Ok(changed.filter(|key| key.starts_with(prefix)).map(Bytes::from).into_iter().chain(live).min())
     }
 
-    /// The highest revision that has all changes up to a time, and no later one.
-    pub fn revision_at(&mut self, time_ms: i64) -> Result<Revision, Unreadable> {
-        let last = self.last_change_where(|change| change.time_ms <= time_ms)?;
-        let later = self.next_timed(last.map_or(0, |change| change.revision))?;
-        Ok(later.map_or(self.live.revision(), |change| change.revision - 1))
+    /// The highest revision that has all changes up to a time, and no later one. There are several if the clock has shown that
+    /// time more than once.
+    pub fn revisions_at(&mut self, time_ms: i64) -> Result<Vec<Revision>, Unreadable> {
+        let newest = self.live.revision();
+        let mut after = self.coverage.floor;
+        let mut start_ms = self.coverage.floor_time_ms.unwrap_or(time_ms).min(time_ms);
+        let mut smallest_step_ms = u64::MAX;
+        // Each revision at which the clock has passed the time, with the pause between the changes around it.
+        let mut passes = Vec::new();
+        while passes.len() < PASSES_MAX {
+            // A step directly above the floor leaves the first range empty.
+            let known = if passes.is_empty() { after } else { after + 1 };
+            let step = clock_steps::next_across(self.rows, known, time_ms)?.filter(|step| step.revision <= newest);
+            let through = step.map_or(newest, |step| step.revision - 1);
+            let last =
+                self.last_change_where(after, |change| change.revision <= through && change.time_ms <= time_ms)?;
+            let later = self.next_timed(last.as_ref().map_or(after, |change| change.revision))?;
+            let (revision, end_ms) = match later.filter(|change| change.revision <= through) {
+                Some(change) => (change.revision - 1, change.time_ms),
+                None => (through, step.map_or(time_ms, |step| step.from_ms)),
+            };
+            passes.push((revision, end_ms.abs_diff(last.map_or(start_ms, |change| change.time_ms))));
+
+            let Some(step) = step else {
+                // A wrong clock jumps forward as far as it steps back, and has never shown the times that it skipped.
+                if passes.iter().any(|(_, pause_ms)| *pause_ms < smallest_step_ms) {
+                    passes.retain(|(_, pause_ms)| *pause_ms < smallest_step_ms);
+                }
+                break;
+            };
+            smallest_step_ms = smallest_step_ms.min(step.from_ms.abs_diff(step.to_ms));
+            after = through;
+            start_ms = step.to_ms;
+        }
+        Ok(passes.into_iter().map(|(revision, _)| revision).collect())
     }
 
     /// The last change that must go so that none is older than a time, and the rest fits a budget.
     pub fn last_expired(&mut self, oldest_ms: i64, budget_bytes: u64) -> Result<Option<Change>, Unreadable> {
         let excess = self.progress.bytes.saturating_sub(budget_bytes);
-        self.last_change_where(|change| change.time_ms < oldest_ms || change.bytes_before < excess)
+        self.last_change_where(0, |change| change.time_ms < oldest_ms || change.bytes_before < excess)
     }
 
-    /// Binary search, for a condition that holds of all changes up to one of them.
-    fn last_change_where(&mut self, holds: impl Fn(&Change) -> bool) -> Result<Option<Change>, Unreadable> {
-        let mut last = self.next_timed(0)?.filter(&holds);
+    /// Binary search, for a condition that holds of all changes above `after` up to one of them.
+    fn last_change_where(
+        &mut self,
+        after: Revision,
+        holds: impl Fn(&Change) -> bool,
+    ) -> Result<Option<Change>, Unreadable> {
+        let mut last = self.next_timed(after)?.filter(&holds);
         let mut high = self.live.revision();
         while let Some(low) = last.as_ref().map(|change| change.revision).filter(|low| *low < high) {
             let middle = low + (high - low) / 2;

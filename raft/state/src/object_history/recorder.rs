@@ -3,7 +3,9 @@
 use planted_bugs::planted;
 
 use super::rows::{self, Rows, Unreadable};
-use super::{Change, Coverage, HistoryDelta, NamespaceIndex, Operation, Progress, Replaced, chain, has_heartbeats};
+use super::{
+    Change, ClockStep, Coverage, HistoryDelta, NamespaceIndex, Operation, Progress, Replaced, chain, has_heartbeats,
+};
 use crate::Revision;
 use crate::command::{Attribution, HistoryCommand};
 use crate::entry::Entry;
@@ -64,7 +66,7 @@ impl Recorder {
                 continue;
             }
             if let Some(attribution) = attribution {
-                self.advance_time(attribution.time_ms);
+                self.advance_time(attribution.time_ms, event.revision, delta);
             }
             let author = attribution.and_then(|by| by.authors.get(position).or(by.authors.last()));
             let (user, client) = author.map(|author| (author.user.clone(), author.client.clone())).unwrap_or_default();
@@ -101,7 +103,7 @@ impl Recorder {
     pub(crate) fn apply(&mut self, command: &HistoryCommand, revision: Revision, delta: &mut HistoryDelta) {
         match command {
             HistoryCommand::Keep { time_ms, excluded } => {
-                self.advance_time(*time_ms);
+                self.advance_time(*time_ms, revision + 1, delta);
                 if !self.coverage.is_on {
                     self.coverage = Coverage { is_on: true, ..Coverage::default() };
                     self.raise_floor(revision, Some(self.progress.time_ms));
@@ -156,8 +158,12 @@ impl Recorder {
         self.is_changed = true;
     }
 
-    fn advance_time(&mut self, time_ms: i64) {
+    /// Sets the time of the changes from a revision on.
+    fn advance_time(&mut self, time_ms: i64, revision: Revision, delta: &mut HistoryDelta) {
         if !(0..SKEW_MAX_MS).contains(&self.progress.time_ms.saturating_sub(time_ms)) {
+            if time_ms < self.progress.time_ms {
+                delta.clock_steps.push(ClockStep { revision, from_ms: self.progress.time_ms, to_ms: time_ms });
+            }
             self.progress.time_ms = time_ms;
         }
         if self.coverage.floor_time_ms.is_none() {

@@ -5,6 +5,7 @@
 //! | `c` revision | the [`Change`], then what it [`Replaced`] |
 //! | `k` key 0 revision | empty; for the changes at which a [chain](super::chain) can begin |
 //! | `n` namespace 0 revision | earlier revisions of the namespace, since its row before |
+//! | `t` 0 revision | a [step back in time](super::clock_steps); 0.3.0 neither writes nor reads these |
 //! | `i` | the revision up to which the rows `n` are written; without it, they all are |
 //! | `p`, `s` | [`Progress`], [`Coverage`] |
 //!
@@ -20,6 +21,7 @@ use crate::version_record::{RevisionKey, VersionRecord};
 pub(super) const CHANGES: u8 = b'c';
 pub(super) const BY_KEY: u8 = b'k';
 pub(super) const BY_NAMESPACE: u8 = b'n';
+pub(super) const CLOCK_STEPS: u8 = b't';
 const INDEXED: &[u8] = b"i";
 const PROGRESS: &[u8] = b"p";
 /// The key of the [`Coverage`].
@@ -69,7 +71,9 @@ pub fn is_change_key(key: &[u8]) -> bool {
 /// The revision of the change that a row belongs to; `None` for other keys.
 pub fn revision_of_row(key: &[u8]) -> Option<Revision> {
     match key.split_last_chunk()? {
-        ([CHANGES] | [BY_KEY | BY_NAMESPACE, .., 0], revision) => Some(Revision::from_be_bytes(*revision)),
+        ([CHANGES] | [BY_KEY | BY_NAMESPACE | CLOCK_STEPS, .., 0], revision) => {
+            Some(Revision::from_be_bytes(*revision))
+        }
         _ => None,
     }
 }
@@ -182,6 +186,9 @@ impl HistoryDelta {
         }
         for (namespace, last, earlier) in self.by_namespace.rows() {
             write(index_key_in(buffer, BY_NAMESPACE, namespace, last), Some(earlier));
+        }
+        for step in &self.clock_steps {
+            write(&index_key(CLOCK_STEPS, b"", step.revision), Some(encode(buffer, step)));
         }
         if self.indexed.is_some() {
             write(INDEXED, Some(encode(buffer, &self.indexed)));
