@@ -10,11 +10,11 @@ use api_types::meta::{DeleteOptions, ObjectMeta};
 use api_types::{View, typed};
 
 use crate::api::{Error, Request};
-use crate::change::{CLAIMS, DEFINITIONS, Key, NAMESPACES, STATEFUL_SETS, VOLUMES, meta, meta_mut};
+use crate::change::{CLAIMS, DEFINITIONS, Key, NAMESPACES, STATEFUL_SETS, meta, meta_mut};
 use crate::plan::{Action, Note, Plan, Step, Undo};
 use crate::volumes::{self, Next};
 use crate::wanted::Wanted;
-use crate::{diff, finalizers, kinds, managers, owners, status};
+use crate::{data, diff, finalizers, kinds, managers, owners, status};
 
 /// Between two looks at what controllers do.
 const POLL: Duration = Duration::from_millis(100);
@@ -141,7 +141,8 @@ impl Undo<'_> {
     /// Whether a step must wait for an object. A StatefulSet or an operator would put an empty claim in a missing one's place.
     fn needs(&self, step: &Step, needed: &Key) -> bool {
         let key = &step.key;
-        let is_of_operator = needed.is(CLAIMS) && key.is_custom() && key.namespace == needed.namespace;
+        let is_of_operator =
+            needed.is(CLAIMS) && key.is_custom() && ["", &needed.namespace].contains(&key.namespace.as_str());
         let is_of_set = self.target.get(key).is_some_and(|wanted| volumes::is_claim_of(&wanted.object, needed));
         needed.contains(key) || matches!(step.action, Action::Restore | Action::Revert) && (is_of_operator || is_of_set)
     }
@@ -197,7 +198,11 @@ impl Undo<'_> {
         let mut body = kinds::fresh(key, &wanted.object);
         status::hold(key, &mut body, &wanted.object);
         for owner in owners::wanted(api, &self.resources, key, wanted, &Value::Null).await? {
-            meta_mut(&mut body).entry(ObjectMeta::OWNER_REFERENCES).push(owner);
+            // Until its owner is reverted, an operator would delete a dependent again. A later plan links the two.
+            let owner_key = self.log.keys.get(owner.uid());
+            if !owner_key.is_some_and(|it| it.is_custom() && self.target.contains_key(it)) {
+                meta_mut(&mut body).entry(ObjectMeta::OWNER_REFERENCES).push(owner);
+            }
         }
         let created = match api.create(key, &body).await {
             Err(error) if error.code == 422 && key.is("services") => {
@@ -303,7 +308,7 @@ fn is_in_effect(key: &Key, object: &Value) -> bool {
 /// Why a step is given up, and what the user can do.
 fn explain(step: &Step, error: Option<&Error>) -> String {
     let verb = step.action.words()[0];
-    let holds_data = step.key.is_container() || [CLAIMS, VOLUMES, STATEFUL_SETS].iter().any(|kind| step.key.is(kind));
+    let holds_data = step.key.is_container() || step.key.is(STATEFUL_SETS) || data::is_data_kind(&step.key);
     match error {
         None => format!("a controller or a webhook reverts each {verb}; stop it, or correct its source"),
         Some(error) if error.code == 404 && step.key.is_custom() => {

@@ -1,5 +1,7 @@
 //! What a user has asked to undo.
 
+use std::collections::BTreeSet;
+
 use api_types::View;
 use api_types::meta::ObjectMeta;
 
@@ -38,15 +40,38 @@ impl Choice {
 }
 
 /// The change that the bare name of an object stands for: its last deletion or edit, or else its creation. The writes of an undo do
-/// not count, so a repeated command chooses the same change.
+/// not count, so a repeated command chooses the same change. Nor does metadata from the operator that writes its status.
 pub fn last_change(changes: &[Change]) -> Option<&Change> {
-    let candidates = || changes.iter().rev().filter(|change| !change.is_by_undo());
+    let status_updates = changes.iter().filter(|it| {
+        it.is_by_program()
+            && !it.is_by_undo()
+            && it.is_update()
+            && it.is_noise()
+            && it.previous["status"] != it.object["status"]
+    });
+    let operators: BTreeSet<&str> = status_updates.map(|change| change.user.as_str()).collect();
+    candidates(changes)
+        .find(|change| !(operators.contains(change.user.as_str()) && change.is_of_metadata()))
+        .or_else(|| candidates(changes).next())
+        .or_else(|| changes.iter().rfind(|it| it.is_creation() && !it.is_by_undo()))
+}
+
+/// The change that the user may mean instead of `last`. A ServiceAccount that has only written metadata may be a pipeline
+/// that made a mistake, or an operator that took note of somebody else's.
+pub fn other_candidate<'a>(changes: &'a [Change], last: &Change) -> Option<&'a Change> {
+    let may_be_note = |change: &Change| change.is_by_program() && change.is_of_metadata();
+    if !may_be_note(last) {
+        return None;
+    }
+    candidates(changes).find(|change| !may_be_note(change)).filter(|change| change.user != last.user)
+}
+
+/// Deletions and edits, the latest first.
+fn candidates(changes: &[Change]) -> impl Iterator<Item = &Change> {
     let is_edit = |change: &Change| {
         change.is_update() && change.is_work() && !is_terminating(&change.previous) && !only_adds_finalizers(change)
     };
-    candidates()
-        .find(|change| change.is_deletion() || is_edit(change))
-        .or_else(|| candidates().find(|it| it.is_creation()))
+    changes.iter().rev().filter(move |change| !change.is_by_undo() && (change.is_deletion() || is_edit(change)))
 }
 
 /// An operator does this to every new object, and so to a restored one.

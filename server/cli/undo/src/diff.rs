@@ -65,6 +65,11 @@ impl Change {
             || self.is_update() && fields(&self.previous, &self.object).is_empty()
     }
 
+    /// Whether it is an update that changed only labels, annotations or other metadata.
+    pub(crate) fn is_of_metadata(&self) -> bool {
+        self.is_update() && fields(&self.previous, &self.object).iter().all(|field| field.starts_with("metadata."))
+    }
+
     /// Whether a person or a workload has changed something.
     pub fn is_work(&self) -> bool {
         !self.is_by_system() && !self.is_noise()

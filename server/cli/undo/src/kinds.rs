@@ -1,6 +1,7 @@
 //! What restoring a deleted object means for each kind: whether it comes back, in which form, and how early.
 
 use api_json::Value;
+use api_kinds::storage::local_path;
 use api_types::View;
 use api_types::batch::{Job, JobSpec};
 use api_types::core::{
@@ -233,7 +234,7 @@ const MAINTAINED: &[Assigned] = &[
     ("pods", "/spec", &["nodeName", "ephemeralContainers"]),
     (CLAIMS, ANNOTATIONS, &["pv.kubernetes.io/", "volume.kubernetes.io/", "volume.beta.kubernetes.io/"]),
     (CLAIMS, "/spec", &["volumeName", "storageClassName"]),
-    (VOLUMES, ANNOTATIONS, &["pv.kubernetes.io/bound-by-controller"]),
+    (VOLUMES, ANNOTATIONS, &["pv.kubernetes.io/bound-by-controller", local_path::MOUNTED]),
     (VOLUMES, "/spec", &["claimRef"]),
 ];
 

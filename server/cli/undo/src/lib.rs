@@ -8,6 +8,7 @@ pub mod api;
 mod apply;
 pub mod change;
 mod choice;
+mod data;
 pub mod diff;
 mod finalizers;
 mod kinds;
@@ -15,6 +16,7 @@ mod log;
 mod managers;
 mod owners;
 mod plan;
+mod reactions;
 mod status;
 mod target;
 #[cfg(test)]
@@ -22,5 +24,5 @@ mod tests;
 mod volumes;
 mod wanted;
 
-pub use choice::{Choice, last_change};
+pub use choice::{Choice, last_change, other_candidate};
 pub use plan::{Action, Note, Plan, Step, Undo};

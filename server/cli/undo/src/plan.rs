@@ -12,7 +12,7 @@ use crate::log::Log;
 use crate::target::{self, Target};
 use crate::volumes::{self, Next};
 use crate::wanted::{Goal, Wanted};
-use crate::{diff, finalizers, kinds, managers, owners, status};
+use crate::{data, diff, finalizers, kinds, managers, owners, reactions, status};
 
 /// With more chosen changes, whole namespaces are read: each scope costs a request for every plan.
 const SINGLE_SCOPES_MAX: usize = 20;
@@ -114,7 +114,7 @@ impl Plan {
 pub struct Undo<'a> {
     pub(crate) api: &'a dyn Api,
     choice: Choice,
-    log: Log,
+    pub(crate) log: Log,
     pub(crate) target: Target,
     /// Empty when they have to be read again.
     pub(crate) resources: Vec<Resource>,
@@ -137,6 +137,9 @@ impl<'a> Undo<'a> {
                 || !namespace.is_empty()
                     && (key.is(STATEFUL_SETS) || key.is_custom() || choice.changes.len() > SINGLE_SCOPES_MAX);
             log.follow(if reaches_others { Key::core("", namespace, "") } else { key.clone() }, "", since);
+            if key.is_custom() && namespace.is_empty() {
+                log.follow(Key::core(CLAIMS, "", ""), "", since);
+            }
             if key.is(NAMESPACES) && change.is_deletion() {
                 log.follow(Key::default(), GARBAGE_COLLECTOR, since);
             }
@@ -170,6 +173,7 @@ impl<'a> Undo<'a> {
         for (key, wanted) in order {
             self.plan_object(key, wanted, &mut plan).await?;
         }
+        self.check_reactions(&mut plan);
         self.note_gaps(&mut plan);
         Ok(plan)
     }
@@ -326,9 +330,13 @@ impl<'a> Undo<'a> {
                 plan.awaited.push((key.clone(), STILL_DELETING.to_owned()));
                 continue;
             }
+            if self.choice.is_exact && data::is_snapshot(key) {
+                plan.warn(key, "kept: undo never deletes a snapshot");
+                continue;
+            }
             if !holders_by_namespace.contains_key(key.home()) {
                 holders_by_namespace
-                    .insert(key.home(), volumes::holders_of_data(self.api, &self.log, key.home()).await?);
+                    .insert(key.home(), data::holders(self.api, &self.log, &self.resources, key.home()).await?);
             }
             let work = foreign.iter().find(|it| {
                 it.revision >= creation.revision
@@ -337,13 +345,11 @@ impl<'a> Undo<'a> {
                         || owners::uids(&it.object).any(|uid| uid == creation.uid))
             });
             let data = match &holders_by_namespace[key.home()] {
-                _ if key.is(VOLUMES) => {
-                    (!volumes::claim_of(live).name.is_empty()).then(|| format!("{:#}", volumes::claim_of(live)))
-                }
+                _ if data::is_data_kind(key) => data::holds_data(key, live).then(|| format!("{key:#}")),
                 Some(holders) => {
                     holders.iter().find(|(it, _)| *it == key || key.contains(it)).map(|(_, claim)| format!("{claim:#}"))
                 }
-                None => (key.is_container() || key.is(STATEFUL_SETS) || key.is(CLAIMS) || key.is_custom())
+                None => (key.is_container() || key.is(STATEFUL_SETS) || key.is_custom())
                     .then(|| "claims that you may not list".to_owned()),
             };
             let why = match (work, data) {
@@ -423,6 +429,23 @@ impl<'a> Undo<'a> {
             return is_alive(live)
                 || !key.is("pods")
                 || !set.is_some_and(|(_, set)| status::is_held_back(object, &set.object));
+        }
+        if data::requests_snapshot(key, object) {
+            let why =
+                "not restored: that would take a new snapshot; a retained one can be imported by its snapshotHandle";
+            // Backup tools expire snapshots all the time.
+            let is_expired = self.deletion(key, wanted).is_some_and(|it| it.is_by_program() && !it.is_by_system());
+            if is_expired && !self.is_named(key) {
+                plan.warn(key, why);
+            } else {
+                plan.fail(key, format!("{why}; leave it out with --exclude {}", key.kind()));
+            }
+            return true;
+        }
+        // Helm replaces the Job of a hook at each upgrade, and a Job's template is immutable.
+        if is_alive(live) && kinds::has_finished(key, object) {
+            plan.warn(key, "not restored: it had finished, and a newer one has its name");
+            return true;
         }
         let has_completed =
             self.log.since(key, wanted.since).iter().any(|change| kinds::is_complete_job(key, &change.previous));
@@ -576,6 +599,36 @@ impl<'a> Undo<'a> {
             plan.awaited.push((key.clone(), "its claim is not bound again yet".to_owned()));
         }
         Ok(())
+    }
+
+    /// Drops the reverts that would make an operator delete a claim, and names the data that a revert does not bring back.
+    fn check_reactions(&self, plan: &mut Plan) {
+        for reaction in reactions::find(&self.log, &self.choice) {
+            let owner = &reaction.edit.key;
+            let key = &reaction.write.key;
+            if reaction.adds_claim(&self.log)
+                && let Some(revert) = plan.steps.iter().position(|it| it.key == *owner && it.action == Action::Revert)
+            {
+                plan.steps.remove(revert);
+                plan.fail(
+                    owner,
+                    format!("not reverted: its operator has added {key}, and may delete it; change it yourself"),
+                );
+            }
+            if let Some(cause) = reaction.other_cause
+                && reaction.deletes_data()
+                && !data::is_snapshot(key)
+                && !self.target.contains_key(key)
+                && !self.choice.excludes(key)
+            {
+                let advice = format!("undo --revision {} too, or add --exclude {key}", reaction.write.revision);
+                plan.fail(
+                    key,
+                    format!("it was deleted after {} had {} {owner} too; {advice}", cause.user, cause.verb()),
+                );
+                plan.unsafe_claims.push(key.clone());
+            }
+        }
     }
 
     /// Notes what may belong to the target and is not in it.

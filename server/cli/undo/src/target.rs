@@ -15,7 +15,7 @@ use crate::choice::Choice;
 use crate::diff::{self, Edit};
 use crate::log::Log;
 use crate::wanted::{Goal, Wanted};
-use crate::{finalizers, kinds, owners, volumes};
+use crate::{finalizers, kinds, owners, reactions, volumes};
 
 pub type Target = BTreeMap<Key, Wanted>;
 
@@ -30,6 +30,7 @@ pub fn resolve(log: &Log, choice: &Choice) -> Target {
     resolver.add_chosen();
     resolver.add_deleted();
     resolver.add_claims();
+    resolver.add_reactions();
     resolver.add_orphans();
     resolver.target
 }
@@ -163,6 +164,17 @@ impl Resolver<'_> {
                     self.add_whole(claim, since);
                 }
             }
+        }
+    }
+
+    /// Adds the data that operators have deleted because of a chosen edit, and the Secrets that went with a claim.
+    fn add_reactions(&mut self) {
+        let mut deletions = reactions::find(self.log, self.choice);
+        deletions.retain(|it| it.write.is_deletion() && it.other_cause.is_none());
+        let of_claims = deletions.iter().filter(|it| it.write.key.is(CLAIMS) && it.deletes_data());
+        let edits: Vec<u64> = of_claims.map(|it| it.edit.revision).collect();
+        for deletion in deletions.iter().filter(|it| it.deletes_data() || edits.contains(&it.edit.revision)) {
+            self.add_whole(&deletion.write.key, self.cause(deletion.edit));
         }
     }
 

@@ -9,7 +9,7 @@ use futures::future::{BoxFuture, ready};
 use crate::api::{Api, Changes, Error, Request, Resource};
 use crate::change::{Change, Key, meta};
 use crate::target::Target;
-use crate::{Choice, Undo, kinds, last_change, managers};
+use crate::{Choice, Undo, kinds, last_change, managers, other_candidate};
 
 const SYSTEM: &str = "system:serviceaccount:kube-system:generic-garbage-collector";
 
@@ -384,4 +384,38 @@ fn what_an_operator_cleaned_up_by_label_comes_back() {
         .remove("jane", &["dbs.example.com/a"])
         .remove("system:serviceaccount:db:operator", &["secrets/x", "secrets/y"]);
     world.expect(&["Restore secrets/x", "Restore dbs.example.com/a"]);
+}
+
+const OPERATOR: &str = "system:serviceaccount:db:operator";
+const DATABASE: &str = "dbs.example.com/a";
+
+#[test]
+fn an_operators_annotation_does_not_hide_a_mistake() {
+    let mut world = World::with(&[(DATABASE, json!({"spec": 16}))]);
+    world
+        .set("jane", DATABASE, json!(61))
+        .write(OPERATOR, DATABASE, |it| it["metadata"]["annotations"]["seen"] = "1".into());
+    let last = last_change(&world.log).unwrap();
+    assert_eq!(other_candidate(&world.log, last).unwrap().user, "jane");
+
+    world.write(OPERATOR, DATABASE, |it| it["status"] = "ready".into());
+    let last = last_change(&world.log).unwrap();
+    assert!(last.user == "jane" && other_candidate(&world.log, last).is_none());
+}
+
+#[test]
+fn a_claim_returns_with_the_edit_that_caused_its_deletion() {
+    let scaled_down = || {
+        let mut world = storage("trireme.io/local-path", "Delete", "shop");
+        world.set("bob", DATABASE, json!({"shards": 2}));
+        world.write(OPERATOR, CLAIM, |claim| claim["metadata"]["labels"]["cluster"] = "a".into());
+        world.set("jane", DATABASE, json!({"shards": 1}));
+        world
+    };
+    scaled_down().remove(OPERATOR, &[CLAIM]).expect(&["Bind persistentvolumeclaims/data", "Revert dbs.example.com/a"]);
+    scaled_down().remove("bob", &[CLAIM]).expect(&["Revert dbs.example.com/a"]);
+    scaled_down().set("bob", DATABASE, json!({"shards": 1, "version": 2})).remove(OPERATOR, &[CLAIM]).expect(&[
+        "Revert dbs.example.com/a",
+        "Fail persistentvolumeclaims/data: it was deleted after bob had changed dbs.example.com/a too",
+    ]);
 }

@@ -2,9 +2,8 @@
 //!
 //! [`next`] derives each write from the live objects, so an interrupted undo continues anywhere.
 
-use std::collections::BTreeMap;
-
 use api_json::Value;
+use api_kinds::storage::local_path;
 use api_types::View;
 use api_types::apps::StatefulSet;
 use api_types::core::PersistentVolumeReclaimPolicy::{Delete, Retain};
@@ -15,13 +14,10 @@ use api_types::core::{
 
 use crate::api::{Api, Error};
 use crate::change::{CLAIMS, Change, Key, STATEFUL_SETS, VOLUMES, is_alive, is_terminating, meta, meta_mut};
-use crate::log::Log;
-use crate::{kinds, owners};
+use crate::kinds;
 
 /// The annotation of a volume that is retained only until its claim is back.
 const RETAINED: &str = "trireme.io/retained-by-undo";
-/// The provisioner whose nodes keep the data of deleted volumes.
-const LOCAL_PATH: &str = "trireme.io/local-path";
 /// The finalizer that keeps a claim while a pod uses it.
 const PROTECTION: &str = "kubernetes.io/pvc-protection";
 
@@ -78,7 +74,7 @@ fn goes_with_claim(volume: &Value) -> bool {
 /// Whether a provisioner destroys the volume's data as soon as its claim is gone.
 pub fn is_destroyed_with_claim(volume: &Value) -> bool {
     let provisioner = meta(volume).annotations().get("pv.kubernetes.io/provisioned-by");
-    goes_with_claim(volume) && provisioner.is_some_and(|name| name != LOCAL_PATH)
+    goes_with_claim(volume) && provisioner.is_some_and(|name| name != local_path::PROVISIONER)
 }
 
 pub fn retain(volume: &mut Value, is_temporary: bool) {
@@ -123,26 +119,6 @@ pub fn update_deletes_data(key: &Key, live: &Value, new: &Value) -> bool {
     }
     let stays_bound = is_bound(live) && claim_ref(new).uid() == claim_ref(live).uid();
     key.is(VOLUMES) && goes_with_claim(new) && !claim_ref(new).uid().is_empty() && !stays_bound
-}
-
-/// The claims of a namespace that have a volume, and their owners of any degree, each with such a claim. `None` if the user may
-/// not list claims. The log has the owners that matter: those that were created after its start.
-pub async fn holders_of_data(api: &dyn Api, log: &Log, namespace: &str) -> Result<Option<BTreeMap<Key, Key>>, Error> {
-    let Some(claims) = api.list(CLAIMS, namespace).await? else { return Ok(None) };
-    let mut holders = BTreeMap::new();
-    for claim in claims.iter().filter(|claim| !name(claim).is_empty()) {
-        let claim_key = Key::core(CLAIMS, meta(claim).namespace(), meta(claim).name());
-        holders.insert(claim_key.clone(), claim_key.clone());
-        let mut queue = vec![claim];
-        while let Some(object) = queue.pop() {
-            for owner in owners::uids(object).filter_map(|uid| log.keys.get(uid)) {
-                if holders.insert(owner.clone(), claim_key.clone()).is_none() {
-                    queue.extend(log.present(owner));
-                }
-            }
-        }
-    }
-    Ok(Some(holders))
 }
 
 /// Why the data of a volume that was released and deleted is gone, if it is. A node names the folders that it keeps in annotations.

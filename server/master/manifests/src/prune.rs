@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use api_json::{Value, json};
+use api_kinds::storage::data_kinds;
 use api_types::View;
-use api_types::meta::PartialObjectMetadata;
+use api_types::meta::{APIGroup, PartialObjectMetadata};
 use http::Method;
 
 use crate::client::{Applied, Client, MARK};
@@ -17,16 +18,8 @@ pub const DELAY: Duration = Duration::from_secs(20);
 /// `true` lets an object be pruned whatever it holds, and any other value keeps it.
 const ANNOTATION: &str = "trireme.io/prune";
 
-/// Kinds whose deletion destroys data or other objects.
-const PROTECTED: [&str; 7] = [
-    "CustomResourceDefinition",
-    "Namespace",
-    "Node",
-    "PersistentVolume",
-    "PersistentVolumeClaim",
-    "VolumeSnapshot",
-    "VolumeSnapshotContent",
-];
+/// Kinds whose deletion destroys other objects.
+const CONTAINERS: [&str; 3] = ["CustomResourceDefinition", "Namespace", "Node"];
 
 /// Deletes an object unless it is protected, and never another that has taken its name.
 pub async fn prune(client: &Client, Applied { path, uid, .. }: &Applied) -> Result<()> {
@@ -36,9 +29,10 @@ pub async fn prune(client: &Client, Applied { path, uid, .. }: &Applied) -> Resu
         return Ok(());
     }
     let kind = stored["kind"].as_str().unwrap_or_default();
+    let is_protected = CONTAINERS.contains(&kind) || data_kinds::ALL.iter().any(|it| it.kind == kind);
     let is_kept = match metadata.annotations().get(ANNOTATION) {
         Some(value) => value != "true",
-        None => PROTECTED.contains(&kind) || owns_data(client, metadata.namespace(), uid).await?,
+        None => is_protected || owns_data(client, metadata.namespace(), uid).await?,
     };
     let name = metadata.name();
     if is_kept {
@@ -54,20 +48,34 @@ pub async fn prune(client: &Client, Applied { path, uid, .. }: &Applied) -> Resu
     Ok(())
 }
 
-/// Whether the garbage collector would delete a claim, a namespace or a CRD with this object, as with a database of an operator.
+/// The paths of the served collections that hold data, and whose objects may have an owner in this namespace.
+async fn data_collections(client: &Client, namespace: &str) -> Result<Vec<String>> {
+    let mut paths = Vec::new();
+    for kind in data_kinds::ALL {
+        let root = if kind.group.is_empty() {
+            "/api/v1".to_owned()
+        } else {
+            let Some(group) = client.get(&format!("/apis/{}", kind.group)).await? else { continue };
+            format!("/apis/{}", APIGroup::of(&group).preferred_version().group_version())
+        };
+        // A kind without namespaces is not found in one.
+        let scope = if namespace.is_empty() { String::new() } else { format!("/namespaces/{namespace}") };
+        paths.push(format!("{root}{scope}/{}", kind.plural));
+    }
+    Ok(paths)
+}
+
+/// Whether the garbage collector would delete data, a namespace or a CRD with this object, as with a database of an operator.
 async fn owns_data(client: &Client, namespace: &str, uid: &str) -> Result<bool> {
-    let claims = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims");
-    let lists = match namespace {
-        "" => vec![
-            "/api/v1/persistentvolumeclaims",
-            "/api/v1/namespaces",
-            "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
-        ],
-        _ => vec![claims.as_str()],
-    };
+    let mut lists = data_collections(client, namespace).await?;
+    if namespace.is_empty() {
+        lists.extend(
+            ["/api/v1/namespaces", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"].map(str::to_owned),
+        );
+    }
     let mut dependents: Vec<Value> = Vec::new();
     for path in lists {
-        let list = client.get(path).await?.unwrap_or_default();
+        let list = client.get(&path).await?.unwrap_or_default();
         dependents.extend(list["items"].as_array().into_iter().flatten().cloned());
     }
     let mut visited = BTreeSet::new();
