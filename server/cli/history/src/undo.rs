@@ -12,7 +12,7 @@ use trireme_process::clock::now_us;
 use trireme_process::shutdown;
 use trireme_undo::api::{Api, Request, Resource};
 use trireme_undo::change::{Change, Key, NAMESPACES, is_alive, is_terminating, meta, quoted};
-use trireme_undo::{Choice, Note, Undo, last_change};
+use trireme_undo::{Choice, Note, Undo, last_change, other_candidate};
 
 use crate::cluster::{Cluster, Extent, Query};
 use crate::report::{print_differences, print_notes, print_plan};
@@ -91,6 +91,9 @@ async fn undo(args: &Args) -> Result<()> {
     purges.retain(|purge| !purge.key.is("pods") && !excluded.iter().any(|key| key.covers(&purge.key)));
     check_number(args, &changes)?;
     let again = announce(args, &changes);
+    if args.to.is_some() || changes.iter().any(Change::is_deletion) {
+        warn_of_excluded(&cluster).await?;
+    }
     let choice = Choice {
         changes,
         is_exact: args.to.is_some(),
@@ -148,6 +151,18 @@ fn check_purges(args: &Args, purges: Vec<Change>) -> Result<()> {
     let notes: Vec<Note> = purges.into_iter().map(|it| (it.key, "its history is purged".to_owned())).collect();
     print_notes("Warning: changes of these objects cannot be undone:", &notes);
     ensure!(notes.is_empty() || args.to.is_none(), "nothing was changed; leave those objects out with --exclude");
+    Ok(())
+}
+
+/// Names the resources of `--history-exclude`, whose objects may have gone with a namespace or an owner.
+async fn warn_of_excluded(cluster: &Cluster) -> Result<()> {
+    let page = cluster.get("/trireme/v1/history?until=0").await?;
+    let mut names: Vec<&str> = page["excluded"].as_array().into_iter().flatten().filter_map(|it| it.as_str()).collect();
+    // No undo restores these.
+    names.retain(|name| !["events", "events.events.k8s.io", "leases.coordination.k8s.io"].contains(name));
+    if !names.is_empty() {
+        print(&format!("Warning: no history is kept of {}, so none of them is restored.", names.join(", ")));
+    }
     Ok(())
 }
 
@@ -243,6 +258,16 @@ async fn last_of(cluster: &Cluster, key: &Key, resource: Option<&Resource>) -> R
         "{key:#}: its last change is its creation, which --revision {} undoes by deleting it",
         last.revision
     );
+    if let Some(other) = other_candidate(&changes, last) {
+        bail!(
+            "choose a change of {key:#}: {} {} it (--revision {}), and then {} changed its metadata (--revision {})",
+            other.user,
+            other.verb(),
+            other.revision,
+            last.user,
+            last.revision
+        );
+    }
     let is_later_edit = |it: &&Change| {
         it.revision > last.revision
             && it.is_update()
