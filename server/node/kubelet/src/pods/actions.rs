@@ -113,7 +113,8 @@ impl Executor {
     pub async fn execute(&self, action: Action) -> Result<Done, Failed> {
         match action {
             Action::Mount => {
-                let volumes = self.handle.unless_ending(Box::pin(volumes::set_up(&self.context, &self.handle))).await;
+                let set_up = volumes::set_up(&self.context, &self.handle, self.observed.sandbox().is_some());
+                let volumes = self.handle.unless_ending(Box::pin(set_up)).await;
                 return Ok(volumes.transpose().map_err(failed("FailedMount"))?.map_or(Done::Plain, Done::Mounted));
             }
             Action::RunSandbox { attempt } => {
@@ -185,6 +186,7 @@ impl Executor {
             return Ok(());
         };
         let prepare = Box::pin(async {
+            volumes.check_directories().await.map_err(failed("FailedMount"))?;
             let images = images::ensure_all(context, pod, container).await?;
             let instance = config::NewInstance {
                 context,

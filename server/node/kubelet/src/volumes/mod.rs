@@ -9,6 +9,7 @@ pub mod csi;
 mod host_path;
 pub mod image;
 mod local;
+mod local_path;
 mod ownership;
 mod projected;
 pub mod subpath;
@@ -55,6 +56,8 @@ pub struct Volumes {
     pub by_name: BTreeMap<String, Volume>,
     /// The groups that its PersistentVolumes add to all containers.
     pub groups: BTreeSet<u32>,
+    /// The directories of the volumes of the built-in provisioner.
+    provisioned: Vec<PathBuf>,
     /// Keep projected, local and CSI volumes up to date, until this is dropped.
     refreshers: JoinSet<()>,
 }
@@ -63,6 +66,14 @@ impl Volumes {
     /// Whether these are all that a pod needs.
     pub fn suffice(&self, pod: &Pod) -> bool {
         needed(pod).all(|volume| self.by_name.contains_key(volume.name()))
+    }
+
+    /// Fails if the directory of a provisioned volume is absent: the runtime would start a container on an empty one.
+    pub async fn check_directories(&self) -> Result<()> {
+        for path in &self.provisioned {
+            local_path::check_exists(path.clone()).await?;
+        }
+        Ok(())
     }
 
     async fn add(&mut self, context: &Arc<Context>, handle: &Arc<PodHandle>, source: &VolumeSpec) -> Result<Volume> {
@@ -124,6 +135,9 @@ impl Volumes {
         let (path, takes_fs_group, relabel) = if volume.empty_dir().is_present() {
             empty_dir(pod, volume, &place("empty-dir")).await?;
             (place("empty-dir"), true, true)
+        } else if let Some(path) = persistent.as_ref().and_then(local_path::directory) {
+            self.provisioned.push(path.clone());
+            (path, false, false)
         } else if let Some(host_path) = source.host_path().present() {
             let (host_path, local_volumes) = (host_path.clone(), context.flags.local_volumes_dir());
             (tokio::task::spawn_blocking(move || host_path::prepare(&host_path, &local_volumes)).await??, false, false)
@@ -170,7 +184,8 @@ impl Volumes {
     }
 }
 
-pub async fn set_up(context: &Arc<Context>, handle: &Arc<PodHandle>) -> Result<Volumes> {
+/// A pod that `is_running` keeps its mounts and gets its tokens renewed, even if a directory is absent.
+pub async fn set_up(context: &Arc<Context>, handle: &Arc<PodHandle>, is_running: bool) -> Result<Volumes> {
     let (pod, mut volumes) = (handle.pod(), Volumes::default());
     files::make_folder(&context.dirs(&pod).volumes(), 0o750)?;
     for source in needed(&pod).collect::<Vec<_>>() {
@@ -180,6 +195,19 @@ pub async fn set_up(context: &Arc<Context>, handle: &Arc<PodHandle>) -> Result<V
             .by_name
             .insert(name.to_owned(), volume.with_context(|| format!("MountVolume.SetUp failed for volume {name:?} "))?);
     }
+    if is_running {
+        return Ok(volumes);
+    }
+
+    // A claim that no container mounts counts as mounted once the pod runs, so it needs its directory too.
+    for source in pod.spec().volumes().as_slice() {
+        if !volumes.by_name.contains_key(source.name())
+            && let Err(error) = bound_volume(context, &pod, source).await
+        {
+            tracing::debug!("the unused volume {} is not prepared: {error:#}", source.name());
+        }
+    }
+    volumes.check_directories().await.context("MountVolume.SetUp failed")?;
     Ok(volumes)
 }
 
@@ -219,7 +247,7 @@ fn plugin_name(volume: &VolumeSpec, persistent: Option<&PersistentVolume>) -> St
     }
 }
 
-/// The PersistentVolume behind a volume that is a claim.
+/// The PersistentVolume behind a volume that is a claim. A new one of the built-in provisioner gets its directory.
 async fn bound_volume(context: &Context, pod: &Pod, volume: &VolumeSpec) -> Result<Option<PersistentVolume>> {
     let Some(name) = claim_name(pod, volume) else { return Ok(None) };
     let claim = context.client.get(&path_beside(pod, &format!("persistentvolumeclaims/{name}"))).await?;
@@ -239,6 +267,7 @@ async fn bound_volume(context: &Context, pod: &Pod, volume: &VolumeSpec) -> Resu
             bail!(why);
         }
     }
+    local_path::create_if_new(pod, &claim, &persistent).await?;
     Ok(Some(persistent))
 }
 

@@ -5,6 +5,7 @@
 
 use api_kinds::core::node::NODE;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
+use api_kinds::storage::local_path::{self, MOUNTED};
 use api_kinds::storage::storage_class::STORAGE_CLASS;
 use api_types::core::{
     HostPathType, Node, NodeSelectorOperator, NodeSelectorTerm, PersistentVolume, PersistentVolumeClaim,
@@ -16,15 +17,15 @@ use api_types::{View as _, time, typed};
 use super::annotations::{PROVISIONED_BY, PROVISIONER, SELECTED_NODE};
 use super::matching::{self, STORAGE};
 use super::{Claim, Volume};
-use crate::objects::storage::borrowed_folder;
-use crate::objects::{Object, VolumeOrClaim};
+use crate::objects::storage::{borrowed_folder, claim_key};
+use crate::objects::{Object, Phase, Pod, VolumeOrClaim};
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static CONTROLLER: Controller =
     Controller::new("local-path-provisioner", wakes, reconcile).of(&PERSISTENT_VOLUME_CLAIM);
 
 /// The `provisioner` of its StorageClasses.
-pub(super) const NAME: &str = "trireme.io/local-path";
+pub(super) const NAME: &str = local_path::PROVISIONER;
 /// Annotation of a Node: the folder in which its agent keeps volumes.
 pub(super) const NODE_FOLDER: &str = "trireme.io/local-volumes";
 /// The folder on a node that names none, as one with a stock kubelet.
@@ -134,7 +135,7 @@ fn volume(claim: Claim<'_>, class: Object<'_, StorageClass>, node: Object<'_, No
         metadata: {
             name,
             finalizers: [FINALIZER],
-            annotations: { PROVISIONED_BY => NAME, SELECTED_NODE => node.meta.name },
+            annotations: { PROVISIONED_BY => NAME, SELECTED_NODE => node.meta.name, MOUNTED => "false" },
         },
         spec: {
             capacity: { STORAGE => claim.spec().resources().requests().at(STORAGE) },
@@ -146,6 +147,22 @@ fn volume(claim: Claim<'_>, class: Object<'_, StorageClass>, node: Object<'_, No
             node_affinity: { required: { node_selector_terms: [term] } },
         },
     })
+}
+
+/// Whether a pod's volumes were set up. A pod may fail before that.
+pub(super) fn has_mounted(pod: &Pod) -> bool {
+    matches!(pod.phase, Phase::Running | Phase::Succeeded)
+}
+
+/// Records that a pod has run with a volume. From then on its node does not replace an absent folder with an empty one.
+pub(super) fn mark_mounted(view: &View, volume: Volume<'_>) -> Option<Intent> {
+    if !local_path::is_provisioned(&volume) || local_path::was_mounted(&volume) == Some(true) {
+        return None;
+    }
+    let key = claim_key(&volume)?;
+    let is_bound = view.find::<PersistentVolumeClaim>(&key)?.spec().volume_name() == volume.meta.name;
+    let is_mounted = is_bound && view.pods_by(Index::PodsOfVolumeClaim(key)).any(|pod| has_mounted(pod));
+    is_mounted.then(|| volume.patch(typed!(PersistentVolume { metadata: { annotations: { MOUNTED => "true" } } })))
 }
 
 /// Deletes a released volume, then its folder. The deletion comes first: it fails if a user has changed the policy meanwhile.

@@ -11,6 +11,7 @@ use api_types::{Time, View as _, typed};
 
 use super::annotations::{BOUND_BY_CONTROLLER, PROVISIONED_BY};
 use super::{Claim, Volume, local_path, matching};
+use crate::objects::Pod;
 use crate::objects::storage::claim_key;
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
@@ -21,12 +22,18 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&PERSISTENT_VOLUME_CLAIM) {
         return view.keys(Index::VolumesOfClaim(change.key.clone())).cloned().collect();
     }
-    change.key_if(&PERSISTENT_VOLUME)
+    let claims = change.both_pods().filter(|pod| local_path::has_mounted(pod)).flat_map(Pod::volume_claims);
+    let mounted = claims.flat_map(|claim| view.keys(Index::VolumesOfClaim(claim))).cloned();
+    mounted.chain(change.key_if(&PERSISTENT_VOLUME)).collect()
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some(volume) = view.find::<PersistentVolume>(key) else { return Plan::default() };
     let mut plan = advance(view, volume, now);
+    // Two writes of one version would conflict.
+    if plan.intents.is_empty() {
+        plan.intents.extend(local_path::mark_mounted(view, volume));
+    }
     plan.intents.extend(local_path::keep_restored(view, volume));
     plan
 }
