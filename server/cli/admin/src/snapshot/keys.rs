@@ -15,13 +15,14 @@ use trireme_backup::recovery::{ClusterFiles, INSTALLATION, SECRETS_KEY};
 use trireme_backup::restore::RecoveredState;
 use trireme_pki::keyring::{Keyring, passphrase};
 
+use super::lost_objects::LostObjects;
 use super::recovery_key;
 
 /// The ConfigMap in which `trireme install` keeps the address ranges and names of a cluster.
 const SHARED_SETTINGS: &str = "/registry/core/configmaps/kube-system/trireme-installation";
 /// The ConfigMap with the keys of a kubeadm cluster. No master can join while it cannot be decrypted.
 const INHERITED_KEYS: &str = "/registry/core/configmaps/kube-system/trireme-take-over";
-const WITHOUT_KEY: &str = "If the key is lost, --without-secrets restores everything else";
+const WITHOUT_KEY: &str = "If the key is lost, --without-secrets restores the objects that are not encrypted";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct KeyArgs {
@@ -79,7 +80,7 @@ impl KeyArgs {
         let needs_files = self.keys_dir.is_some() || self.recovery_key.is_some();
         if !locked.is_empty() || (are_files_locked && needs_files) {
             ensure!(self.without_secrets, "{}. {WITHOUT_KEY}", self.explain(&locked, state));
-            keys.drop_locked(state);
+            keys.drop_locked(state)?;
         }
         keys.encrypt_plain(&mut state.contents)?;
         if !keys.files.settings.contains_key(INSTALLATION) {
@@ -167,14 +168,20 @@ impl Keys {
         plain.is_none().then_some(*key_id)
     }
 
-    fn drop_locked(&self, state: &mut RecoveredState) {
+    fn drop_locked(&self, state: &mut RecoveredState) -> Result<()> {
+        let mut lost = LostObjects::default();
         let is_lost =
             |(_, record): &mut (_, VersionRecord)| self.missing_for(record).is_some() || record.key == INHERITED_KEYS;
         for (_, record) in state.contents.versions.extract_if(.., is_lost) {
             let key = String::from_utf8_lossy(&record.key);
             state.warnings.push(format!("{} is not restored", key.trim_start_matches("/registry/core/")));
+            lost.insert(&key);
+        }
+        for (_, record) in &mut state.contents.versions {
+            state.warnings.extend(lost.detach(record, self.keyring.as_ref())?);
         }
         state.contents.history = HistoryDelta::default();
+        Ok(())
     }
 
     /// Encrypts what the store keeps encrypted and an etcd snapshot holds in the clear.

@@ -5,6 +5,8 @@ mod file;
 mod inspect;
 mod keys;
 mod list;
+mod local_volumes;
+mod lost_objects;
 mod recovery_key;
 mod restore;
 mod save;

@@ -76,6 +76,7 @@ fn restore(args: &Args, target: &Path, keys: Keys, state: RecoveredState, output
     for warning in &warnings {
         eprintln!("warning: {warning}");
     }
+    super::local_volumes::print(contents.versions.iter().map(|(_, record)| record), keys.keyring.as_ref());
     let from_revision = contents.scalars.revision;
     let from = match time_us {
         0 => format!("revision {from_revision}"),
