@@ -178,7 +178,10 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
         let credentials = errors.collect(files.read());
         let authority = errors.collect(CertificateAuthority::open(&files.ca, &args.tls_dir.join("ca.key")));
         let keyring = match &wrapping {
-            Some(wrapping) => errors.collect(wrapping.open().await),
+            // The plugin may be a static pod, and the node starts only after this unit.
+            Some(wrapping) => {
+                errors.collect(systemd::waiting_for_peers("waiting for the KMS plugin", wrapping.open()).await)
+            }
             None => None,
         };
         let access = errors.collect(args.access.read()).unwrap_or_default();

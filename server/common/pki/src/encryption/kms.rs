@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use prost::Message;
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use tokio::net::UnixStream;
 use tonic::transport::Endpoint;
@@ -74,8 +75,39 @@ struct Request {
 }
 
 impl KmsPlugin {
+    /// The file of its socket; `None` for `unix:///@name`, which is in Linux's abstract namespace.
+    pub fn socket_path(&self) -> Option<String> {
+        Some(self.socket_address()).filter(|address| address.starts_with('/'))
+    }
+
+    fn socket_address(&self) -> String {
+        let path = self.endpoint.trim_start_matches("unix:").trim_start_matches('/');
+        path.strip_prefix('@').map_or_else(|| format!("/{path}"), |name| format!("\0{name}"))
+    }
+
+    /// The name of the relay that `trireme install` sets up for its socket. It has a hash, because a socket's path is short.
+    pub fn relay_name(&self) -> String {
+        let hash = digest(&SHA256, self.socket_address().as_bytes());
+        let number = u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"));
+        format!("trireme-kms-{number:016x}")
+    }
+
+    /// The socket of that relay.
+    pub fn relay_path(&self) -> String {
+        format!("/run/{}.sock", self.relay_name())
+    }
+
+    /// Connects to the plugin, or else to its relay: the socket may be root's, or hidden from the master's unit.
+    async fn connect(self) -> std::io::Result<TokioIo<UnixStream>> {
+        let stream = match UnixStream::connect(self.socket_address()).await {
+            Ok(stream) => stream,
+            Err(error) => UnixStream::connect(self.relay_path()).await.map_err(|_| error)?,
+        };
+        Ok(TokioIo::new(stream))
+    }
+
     /// The ID of the key that the plugin encrypts with, if it is healthy. Blocks.
-    pub(crate) fn current_key_id(&self) -> Result<String, KmsError> {
+    pub fn current_key_id(&self) -> Result<String, KmsError> {
         let status: StatusResponse = self.call("Status", Request::default())?;
         if !["v2", "v2beta1"].contains(&status.version.as_str()) {
             return Err(self.error(format!("its API version is {}, not v2", status.version)));
@@ -132,13 +164,8 @@ impl KmsPlugin {
     }
 
     async fn exchange<R: Message + Default + 'static>(&self, method: &str, request: Request) -> Result<R, Status> {
-        let path = self.endpoint.trim_start_matches("unix:").trim_start_matches('/');
-        // `unix:///@name` is in Linux's abstract namespace.
-        let socket = path.strip_prefix('@').map_or_else(|| format!("/{path}"), |name| format!("\0{name}"));
-        let dial = tower::service_fn(move |_| {
-            let connecting = UnixStream::connect(socket.clone());
-            async { connecting.await.map(TokioIo::new) }
-        });
+        let plugin = self.clone();
+        let dial = tower::service_fn(move |_| plugin.clone().connect());
         let channel = Endpoint::from_static("http://localhost").connect_with_connector_lazy(dial);
         let mut client = tonic::client::Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
         client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
