@@ -5,6 +5,7 @@
 mod args;
 mod backups;
 mod inheritance;
+mod kms;
 mod kubelet;
 mod layout;
 mod master;
@@ -88,6 +89,9 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
                 say!("{} serves. `trireme cluster status` shows who votes.", installation.name)
             }
             _ => say!("{} serves.", installation.name),
+        }
+        if installation.is_master {
+            kms::print_check(&steps, &installation).await?;
         }
         Ok(())
     })

@@ -83,6 +83,7 @@ pub async fn install(steps: &Steps, args: &Args, installation: &mut Installation
         steps.write(Path::new(SERVER_SETTINGS), text.as_bytes(), 0o644)?;
     }
     create_audit_directory(steps, installation)?;
+    crate::kms::grant_access(steps)?;
     write_kubeconfig(steps, installation)?;
     link(steps, Path::new(kubeconfig::INSTALLED), ROOT_KUBECONFIG)?;
     let service = if installation.shared.virtual_address.is_some() { NETWORK_PRIVILEGES } else { "" };
@@ -337,5 +338,7 @@ pub async fn print_next_steps(installation: &Installation) -> Result<()> {
         "Keep them and the recovery key off this machine: `trireme install --restore` needs both. Save the key now:\n"
     );
     say!("  (umask 077; trireme snapshot recovery-key > recovery.key)");
+    let volumes = installation.root_dir().join("local-volumes");
+    say!("\nBackups hold no volumes. Back up {} on each node with a tool such as restic.", volumes.display());
     Ok(())
 }

@@ -74,6 +74,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         // Now, so that a repeated run does not clean up without a runtime.
         remove(&steps, &units::path(units::NODE))?;
         stop(&steps, units::MASTER)?;
+        crate::kms::relay::remove_others(&steps, &[])?;
         match runtime::remove_packages(&steps, &installation) {
             Ok(()) => installation.packages.clear(),
             Err(error) => say!("The packages {} stay: {error:#}", installation.packages.join(", ")),

@@ -141,6 +141,9 @@ impl StagedCluster {
 
     /// A machine keeps the keys that it has, so they must be this cluster's.
     fn check_present_keys(&self) -> Result<()> {
+        if crate::kms::has_locked_keys(&self.path("keys")) {
+            return Ok(());
+        }
         let present = Path::new(TLS).join("secrets.key");
         ensure!(
             !present.exists() || Keyring::open(&present)?.has_keys_of(&Keyring::open(&self.path("keys/secrets.key"))?),
@@ -161,6 +164,7 @@ impl StagedCluster {
         steps.save(installation)?;
         master::add_user(steps)?;
         output(&["install", "--directory", "--mode=700", TLS, &data_dir])?;
+        crate::kms::set_locked_keys_aside(steps, &self.path("keys"))?;
         for (name, text) in files(&self.path("keys"))? {
             write_missing(steps, &format!("{TLS}/{name}"), &text, 0o600)?;
         }
