@@ -32,6 +32,10 @@ pub struct Args {
 pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
         if let Some(address) = &args.etcd {
+            let address = address.trim_start_matches("http://").trim_end_matches('/');
+            if address.contains("://") {
+                bail!("--etcd must be an address without TLS: give the member an http URL in --listen-metrics-urls");
+            }
             if !readiness::etcd_healthy(address, Duration::from_millis(args.timeout_ms)).await? {
                 bail!("http://{address}/health does not answer with 200");
             }

@@ -5,10 +5,11 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures::future::join_all;
 use raft_admission::conversion::Refusal;
 use raft_backup::etcd::Backend;
@@ -16,14 +17,16 @@ use raft_node::Limits;
 use raft_state::State;
 use raft_state::store::memory_budget::default_budget;
 use rustix::fs::{Access, access, statvfs};
-use tokio::net::{TcpStream, UnixStream};
+use rustls::pki_types::ServerName;
 use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsConnector;
 use trireme_pki::keyring::Keyring;
 use trireme_process::say;
 
 use crate::config::Config;
+use crate::config::url::host;
 use crate::move_in::source::{self, DATABASE, EtcdMember, Position};
-use crate::tls;
+use crate::{peer_port, tls};
 
 /// How often a read is tried. Under heavy writes, most reads of a few pages still succeed.
 const ATTEMPTS: u32 = 8;
@@ -56,6 +59,9 @@ pub(crate) async fn run(config: Result<Config>, warnings: &[String]) -> Result<(
             report("flags", certificates(&config));
             let path = config.data_dir.join(DATABASE);
             match File::open(&path).with_context(|| format!("no etcd data at {}", path.display())) {
+                Err(_) if config.store_dir().exists() && !path.exists() => {
+                    bail!("nothing is left to move in: {} has Trireme's store", config.data_dir.display());
+                }
                 Err(error) => report("data", Err(error)),
                 Ok(database) => {
                     report("members", members(&config, &database).await);
@@ -88,7 +94,11 @@ fn certificates(config: &Config) -> Result<String> {
         (&config.listen_peers, &config.peer_tls),
     ];
     for (urls, flags) in ports {
-        if urls.iter().any(|url| url.is_tls) && flags.self_signed_hosts.is_none() {
+        if !urls.iter().any(|url| url.is_tls) {
+            continue;
+        }
+        tls::check_ca(flags)?;
+        if flags.self_signed_hosts.is_none() {
             tls::server(flags)?;
             tls::client(flags)?;
         }
@@ -104,23 +114,37 @@ async fn members(config: &Config, database: &File) -> Result<String> {
     let describe = |member: &EtcdMember| format!("{} ({:x}) at {}", member.name, member.id, member.address);
     if !is_restored && !config.forces_new_cluster {
         let others = position.members.iter().filter(|member| member.id != position.member_id);
-        let probes =
-            others.map(async |member| (!is_listening(config, &member.address).await).then(|| describe(member)));
-        let silent: Vec<String> = join_all(probes).await.into_iter().flatten().collect();
-        ensure!(
-            silent.is_empty(),
-            "no answer from {}. Every member must take part: start it, or run `etcdctl member remove` if it is lost",
-            silent.join(", ")
-        );
+        let probes = others.map(async |member| probe(config, &member.address, &describe(member)).await.err());
+        let failures: Vec<String> = join_all(probes).await.iter().flatten().map(|error| format!("{error:#}")).collect();
+        ensure!(failures.is_empty(), "{}", failures.join("; "));
     }
     Ok(position.members.iter().map(describe).collect::<Vec<_>>().join(", "))
 }
 
-async fn is_listening(config: &Config, address: &str) -> bool {
-    if config.cluster.peer_url.is_unix {
-        return UnixStream::connect(address).await.is_ok();
+/// Connects to a peer, and verifies its certificate as this member would after the move.
+async fn probe(config: &Config, address: &str, peer: &str) -> Result<()> {
+    let url = &config.cluster.peer_url;
+    let Ok(Ok(socket)) = timeout(CONNECT_LIMIT, peer_port::connect(address, url.is_unix)).await else {
+        bail!(
+            "no answer from {peer}. Every member must take part: start it, or run `etcdctl member remove` if it is lost"
+        );
+    };
+    if !url.is_tls {
+        return Ok(());
     }
-    matches!(timeout(CONNECT_LIMIT, TcpStream::connect(address)).await, Ok(Ok(_)))
+    // Trireme generates other certificates than etcd's, so a handshake would show nothing.
+    if config.peer_tls.self_signed_hosts.is_some() {
+        ensure!(
+            config.peer_tls.ca.is_none(),
+            "{peer} would refuse the certificate of --peer-auto-tls: remove --peer-trusted-ca-file, which etcd ignores beside it"
+        );
+        return Ok(());
+    }
+
+    let connector = TlsConnector::from(Arc::new(tls::client(&config.peer_tls)?));
+    let name = ServerName::try_from(host(address).to_owned())?;
+    let handshake = async { timeout(CONNECT_LIMIT, connector.connect(name, socket)).await? };
+    handshake.await.map(drop).with_context(|| format!("TLS with {peer} fails"))
 }
 
 /// Looks for unapplied entries that only etcd can apply.
@@ -138,6 +162,12 @@ fn log(config: &Config, database: &File) -> Result<String> {
 
 fn disk(config: &Config, database: &File) -> Result<String> {
     access(&config.data_dir, Access::WRITE_OK).context("this user cannot write to the data directory")?;
+    // In a container, the store would be outside of the volume.
+    ensure!(
+        config.data_dir.metadata()?.dev() == config.data_dir.join("member/snap").metadata()?.dev(),
+        "etcd's database is on another file system than {}, where the store would be: mount the whole data directory",
+        config.data_dir.display()
+    );
     let space = statvfs(&config.data_dir)?;
     let free = space.f_bavail * space.f_frsize;
     // A peer's database, and the store.

@@ -109,13 +109,7 @@ impl PeerPort {
     /// Sends a question. The answer follows on the connection.
     pub(crate) async fn ask(&self, address: &str, question: &[u8]) -> io::Result<Box<dyn PeerIo>> {
         let asked = async {
-            let socket = if self.uses_unix_sockets() {
-                Socket::Right(UnixStream::connect(address).await?)
-            } else {
-                let tcp = TcpStream::connect(address).await?;
-                raft_node::set_peer_socket_options(&tcp)?;
-                Socket::Left(tcp)
-            };
+            let socket = connect(address, self.uses_unix_sockets()).await?;
             let mut stream = self.secure(Box::new(socket), address).await?;
             stream.write_all(question).await?;
             stream.flush().await.map(|()| stream)
@@ -198,6 +192,15 @@ impl PeerPort {
         }
         Ok(Box::new(stream))
     }
+}
+
+pub(crate) async fn connect(address: &str, is_unix: bool) -> io::Result<Socket> {
+    if is_unix {
+        return UnixStream::connect(address).await.map(Socket::Right);
+    }
+    let tcp = TcpStream::connect(address).await?;
+    raft_node::set_peer_socket_options(&tcp)?;
+    Ok(Socket::Left(tcp))
 }
 
 impl ExternalTransport for PeerPort {

@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use raft_node::{Compaction, Timing};
 use server_etcd::Settings;
 use trireme_envtest::Flags;
@@ -67,6 +67,7 @@ impl Config {
         let data_dir: PathBuf = flags.take("data-dir")?.unwrap_or_else(|| format!("{}.etcd", cluster.name).into());
         let mut listen_clients = Url::take(flags, "listen-client-urls", Some(DEFAULT_CLIENT_URL))?;
         listen_clients.extend(Url::take(flags, "listen-client-http-urls", None)?);
+        check_shared_ports(&listen_clients)?;
         let listen_peers = Url::take(flags, "listen-peer-urls", Some(DEFAULT_PEER_URL))?;
         cluster.load_peer_url(&data_dir, &listen_peers[0]);
         let advertised = Url::take(flags, "advertise-client-urls", Some(&listen_clients[0].to_string()))?;
@@ -107,6 +108,15 @@ impl Config {
     pub(crate) fn store_dir(&self) -> PathBuf {
         self.data_dir.join("trireme")
     }
+}
+
+/// etcd serves `http` and `https` on one port, and Trireme does not.
+fn check_shared_ports(urls: &[Url]) -> Result<()> {
+    for url in urls.iter().filter(|url| url.is_tls && !url.address.ends_with(":0")) {
+        let plain = Url { is_tls: false, ..url.clone() };
+        ensure!(!urls.contains(&plain), "{plain} and {url} cannot share a port: remove one, or give it another port");
+    }
+    Ok(())
 }
 
 /// Removes a number that etcd accepts in a wider range than the store.

@@ -2,8 +2,8 @@
 //!
 //! Data that are replaced are renamed, never deleted. A crash may interrupt any step, and the next start completes it.
 
-use std::fs::{self, File};
-use std::io::ErrorKind;
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -46,6 +46,14 @@ impl DataDir {
             let (database, fingerprint) = source::open_database(&config)?;
             // Two restores of one snapshot are equal, so the second is known by its return to `member/`.
             recorded.take_if(|known| known.fingerprint != fingerprint || known.progress.is_set_aside);
+            if store.is_some()
+                && recorded.as_ref().is_some_and(|known| may_be_restored_again(known, &database, &config))
+            {
+                tracing::warn!(
+                    "`member` has the snapshot that this store began with, so the store's data are kept. If you have just restored \
+                     that snapshot, the restore has no effect: let all members start, and then restore it again"
+                );
+            }
             if recorded.is_none() {
                 let found = Source::inspect(&database, fingerprint, store.map(|store| store.cluster), &config);
                 new = Some(found.with_context(|| format!("reading etcd's data in {}", root.display()))?);
@@ -187,6 +195,16 @@ impl DataDir {
         let names = [name.to_owned()].into_iter().chain((2_u64..).map(|number| format!("{name}-{number}")));
         names.map(|name| self.path(&name)).find(|path| path.symlink_metadata().is_err()).expect("an endless list")
     }
+}
+
+/// 0.3.0 leaves restored files in `member/`, and another restore of that snapshot changes only their times. So does a copy of the
+/// data directory, which must keep its store.
+fn may_be_restored_again(known: &Source, database: &File, config: &Config) -> bool {
+    let modified = |file: io::Result<Metadata>| file.and_then(|file| file.modified()).ok();
+    let applied = known.position.applied;
+    known.position.snapshot.is_none()
+        && modified(database.metadata()) > modified(config.data_dir.join(RECORD).metadata())
+        && source::read_wal(config, applied, applied).is_ok_and(|wal| wal.is_restored())
 }
 
 fn read_record(path: &Path) -> Result<Option<Source>> {

@@ -47,14 +47,20 @@ pub(crate) fn reloading<T: Send + Sync + 'static>(
     Ok(latest)
 }
 
+/// Fails if a listener is to verify certificates without a CA.
+pub(crate) fn check_ca(flags: &TlsFlags) -> Result<()> {
+    let restricts = flags.verifies_clients || !flags.allowed_names.is_empty() || !flags.allowed_hosts.is_empty();
+    ensure!(flags.ca.is_some() || !restricts, "verifying certificates needs --{}trusted-ca-file", flags.prefix);
+    Ok(())
+}
+
 /// The configuration of a listener.
 pub(crate) fn server(flags: &TlsFlags) -> Result<ServerConfig> {
     let TlsFlags { prefix, protocols, .. } = flags;
     let missing = || format!("an https URL needs --{prefix}cert-file and --{prefix}key-file, or --{prefix}auto-tls");
     let files = flags.pair.as_ref().with_context(missing)?;
     let (chain, key) = read_pair(files)?;
-    let restricts = flags.verifies_clients || !flags.allowed_names.is_empty() || !flags.allowed_hosts.is_empty();
-    ensure!(flags.ca.is_some() || !restricts, "verifying certificates needs --{prefix}trusted-ca-file");
+    check_ca(flags)?;
     let verifier = match &flags.ca {
         None => WebPkiClientVerifier::no_client_auth(),
         Some(ca) => Arc::new(ClientVerifier {

@@ -3,7 +3,9 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::UNIX_EPOCH;
 
+use serde_json::Value;
 use tests_e2e::etcd;
 
 use super::Site;
@@ -134,7 +136,7 @@ fn the_check_predicts_refusals_beside_a_live_etcd() {
     for key in 0..11 {
         site.retry(0, &format!("put large{key} {}", "x".repeat(100_000)));
     }
-    let finds = |flags, problem: &str| {
+    let finds = |flags: &str, problem: &str| {
         site.until(|| match site.check(flags) {
             Err(report) if report.lines().any(|line| line.starts_with("PROBLEM") && line.contains(problem)) => Ok(()),
             other => Err(format!("{other:?}")),
@@ -142,6 +144,11 @@ fn the_check_predicts_refusals_beside_a_live_etcd() {
     };
     finds("--memory-budget 1Mi", "New keys would be refused");
     finds("--host-whitelist a", "--host-whitelist");
+    finds("--listen-metrics-urls https://127.0.0.1:1 --auto-tls --client-cert-auth", "needs --trusted-ca-file");
+    finds("--listen-client-urls http://127.0.0.1:1,https://127.0.0.1:1 --auto-tls", "cannot share a port");
+    let elsewhere = tempfile::tempdir_in("/dev/shm").unwrap();
+    std::os::unix::fs::symlink(site.path(0, "member"), elsewhere.path().join("member")).unwrap();
+    finds(&format!("--data-dir {}", elsewhere.path().display()), "on another file system");
     site.retry(0, &format!("member add m1 --learner --peer-urls {}", site.url(11)));
     finds("", "is a learner");
     let second = site.start(&stock, 1, 2, "--initial-cluster-state existing");
@@ -155,6 +162,65 @@ fn the_check_predicts_refusals_beside_a_live_etcd() {
     drop(first);
     let _members = [0, 1].map(|index| site.start(&site.trireme, index, 2, ""));
     assert_eq!(site.retry(1, "get k"), "k\nmoved\n");
+    let mut health = Command::new(tests_e2e::cluster::binary());
+    let health = health.args(["health", "--timeout-ms=60s", "--etcd", &site.url(1)]).output().unwrap();
+    assert!(health.status.success(), "{health:?}");
+}
+
+#[test]
+fn the_check_verifies_the_certificates_of_peers() {
+    let (Some(site), Some(stock)) = (Site::new("https"), etcd::required("etcd")) else { return };
+    site.issue(&[]);
+    fs::rename(site.dir.path().join("ca.crt"), site.dir.path().join("other.crt")).unwrap();
+    site.issue(&["peer"]);
+    let trusting =
+        |ca| format!("--auto-tls --peer-cert-file peer.crt --peer-key-file peer.key --peer-trusted-ca-file {ca}");
+    let _members = [0, 1].map(|index| site.start(&stock, index, 2, &trusting("ca.crt")));
+    site.wait_for_log(0, READY);
+    site.until(|| site.check(&trusting("ca.crt")));
+
+    let generated = "--auto-tls --peer-auto-tls --peer-trusted-ca-file ca.crt";
+    for (flags, problem) in [(&*trusting("other.crt"), "TLS with m1"), (generated, "remove --peer-trusted-ca-file")] {
+        let report = site.check(flags).unwrap_err();
+        assert!(report.contains(problem), "{report}");
+    }
+}
+
+#[test]
+fn a_restore_that_equals_the_files_of_0_3_0_is_reported() {
+    let Some(site) = Site::new("http") else { return };
+    let start = || {
+        let member = site.start(&site.trireme, 0, 1, "");
+        site.wait_for_log(0, READY);
+        member
+    };
+    let member = start();
+    site.retry(0, "put k saved");
+    site.retry(0, "snapshot save saved.db");
+    site.until(|| fs::metadata(site.path(0, "member/README")).map_err(|error| error.to_string()));
+    drop(member);
+    site.restore(0, 1);
+    let member = start();
+    site.retry(0, "put k later");
+    drop(member);
+
+    // 0.3.0 records neither of these fields, and leaves `member/` in place.
+    let path = site.path(0, "trireme-source.json");
+    let mut record: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    record.as_object_mut().unwrap().remove("progress");
+    record["position"].as_object_mut().unwrap().remove("snapshot");
+    fs::write(&path, record.to_string()).unwrap();
+    fs::File::open(&path).unwrap().set_modified(UNIX_EPOCH).unwrap();
+    fs::remove_dir_all(site.path(0, "member")).unwrap();
+    fs::rename(site.path(0, "member.before-trireme"), site.path(0, "member")).unwrap();
+
+    let member = start();
+    site.wait_for_log(0, "the restore has no effect");
+    assert_eq!(site.retry(0, "get k"), "k\nlater\n");
+    drop(member);
+    site.restore(0, 1);
+    let _member = start();
+    assert_eq!(site.retry(0, "get k"), "k\nsaved\n");
 }
 
 /// The database of etcd 3.4 keeps the members from before the restore.
