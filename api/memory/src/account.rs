@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use raft_state::Entry;
-use raft_state::store::memory_budget::entry_bytes;
 use tokio::time::timeout;
 
 use crate::lane::{Lane, Share};
@@ -68,7 +67,7 @@ impl Account {
     /// those that are replaced while the client reads.
     pub fn selection_bytes(&self, entries: &[Arc<Entry>]) -> usize {
         match self.pool().is_under_pressure() {
-            true => entries.iter().map(|entry| entry_bytes(entry) as usize).sum(),
+            true => entries.iter().map(|entry| entry.size_bytes()).sum(),
             false => size_of_val(entries),
         }
     }

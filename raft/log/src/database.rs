@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use rocksdb::DB;
 
 use crate::history_table::Expiry;
+use crate::memory_limit;
 
 /// An open database. An installed snapshot can make it obsolete while a checkpoint, a compaction or a read of history is
 /// under way: these finish, and the files stay until the last handle is dropped.
@@ -60,7 +61,12 @@ pub(crate) const WRITE_BACK_BYTES: u64 = 1 << 20;
 
 /// Writes stop when this many memtables wait for their flush. A flush makes about eight syncs, which take seconds on a slow disk, and
 /// a burst of large values must not wait for them. A disk that keeps up needs two.
-pub(crate) const MEMTABLES_MAX: i32 = 8;
+const MEMTABLES_MAX: u8 = 8;
+
+/// The number of memtables that this process has the memory for.
+pub(crate) fn memtables() -> i32 {
+    memory_limit::buffers(MEMTABLES_MAX).into()
+}
 
 /// Bounds the two files that RocksDB appends to at every flush: by default, its `LOG` grows for ever, and its manifest to 1 GiB.
 pub(crate) fn limit_bookkeeping(options: &mut rocksdb::Options) {

@@ -8,7 +8,7 @@
 //! - an append is reported as done only when it is on disk;
 //! - log indexes are contiguous; a record with a wrong checksum is reported, never served;
 //! - every format begins with a version, and an unknown version is refused;
-//! - the state on disk is always that of one applied index.
+//! - the state on disk is always that of one applied index. Tombstones above its revision do not count, and a start removes them.
 
 pub mod codec;
 mod data_folder;
@@ -18,6 +18,7 @@ mod history_table;
 mod identity;
 mod log;
 mod log_format;
+mod memory_limit;
 mod repair;
 mod retry_window;
 mod scan;
@@ -31,6 +32,7 @@ pub use data_folder::{DataFolder, make_folder};
 pub use error::Error;
 pub use identity::Identity;
 pub use log::{Log, OnSync, RecoveredLog};
+pub use memory_limit::set_memory_limit;
 pub use scan::{CheckpointReader, ScanPosition, ScanStep, drop_page_cache};
 pub use state::{OnUnreadable, StateStore, VerifiedCheckpoint};
 pub use state_format::LastApplied;

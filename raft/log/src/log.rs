@@ -90,7 +90,7 @@ fn options() -> Options {
     options.set_compression_type(DBCompressionType::None);
     options.set_block_based_table_factory(&database::small_cache());
     options.set_write_buffer_size(WRITE_BUFFER_BYTES);
-    options.set_max_write_buffer_number(database::MEMTABLES_MAX);
+    options.set_max_write_buffer_number(database::memtables());
     // Many small files are cheap here: only lagging followers read from them.
     options.set_level_zero_file_num_compaction_trigger(16);
     options.set_level_zero_slowdown_writes_trigger(40);

@@ -2,12 +2,14 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, Weak};
 
-use raft_state::history::{History, StoredChange, StoredVersion, walk_back};
+use raft_state::bulk_deletion::BulkDeletion;
+use raft_state::event::CHANGE_OVERHEAD_BYTES;
+use raft_state::history::{ChangePage, History, StoredChange, StoredVersion, walk_back};
 use raft_state::object_history::{HistoryTable, Rows};
 use raft_state::store::BoxFuture;
-use raft_state::{Keyring, Revision, RevisionKey, State, StateDelta};
+use raft_state::{Keyring, Revision, RevisionKey, Snapshot, State, StateDelta, VersionRecord, WatchCache};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
     ColumnFamilyDescriptor, DB, DBCompressionType, Direction, FlushOptions, IteratorMode, Options, WriteBatch,
@@ -21,7 +23,7 @@ use crate::retry_window::StoredWindow;
 use crate::state_format::{
     APPLIED, AppliedMark, CLEARED, FAMILIES, FORMAT, HISTORY, LAYOUT, LEASES, LastApplied, META, ROSTER, VERSIONS,
     WINDOW, encoded_size, family, lease_position, parse_version_key, read_applied_mark, read_cluster_metadata,
-    read_lease, read_record, version_key, write_cluster_metadata,
+    read_lease, read_record, read_version, version_key, write_cluster_metadata,
 };
 use crate::{Error, codec, data_folder, version_reader, wal};
 
@@ -30,6 +32,9 @@ const WRITE_BUFFER_BYTES: usize = 4 << 20;
 
 /// About what a write adds to a batch beside its version: its change in the history, and its outcome.
 const BESIDE_VERSION_BYTES: usize = 512;
+
+/// The tombstones of bulk deletions are written in batches of this size, a fraction of a memtable.
+const TOMBSTONE_BATCH_BYTES: usize = 1 << 20;
 
 /// Versions are read in long runs, and neighbours are alike: large blocks compress to a fraction, in less time.
 const VERSION_BLOCK_BYTES: usize = 32 << 10;
@@ -51,6 +56,10 @@ pub struct StateStore {
     /// The log index and the revision of the last write or installed checkpoint; zeros before the first.
     last_written: Mutex<(u64, Revision)>,
     on_unreadable: OnceLock<OnUnreadable>,
+    /// Held by a write of several batches, and by a checkpoint, which must not contain a part of one.
+    long_write: Mutex<()>,
+    /// The state in memory. It is locked while a checkpoint is loaded, so that only one is.
+    live: Mutex<Weak<WatchCache>>,
 }
 
 /// Called with the error when stored data cannot be read.
@@ -64,7 +73,7 @@ fn options() -> Options {
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_block_based_table_factory(&database::small_cache());
     options.set_write_buffer_size(WRITE_BUFFER_BYTES);
-    options.set_max_write_buffer_number(database::MEMTABLES_MAX);
+    options.set_max_write_buffer_number(database::memtables());
     // Versions are written in ascending order, and read at a start: compacting their tables early gains nothing.
     options.set_level_zero_file_num_compaction_trigger(12);
     options.set_level_zero_slowdown_writes_trigger(40);
@@ -127,13 +136,16 @@ impl StateStore {
         remove_others(root, number)?;
         let db = open_database(&folder_of(root, number))?;
         data_folder::sync(root)?;
-        let Loaded { state, applied, window } = load(&db, keyring)?;
+        remove_unapplied_tombstones(&db)?;
+        let Loaded { state, applied, window } = load(&db, keyring, &Snapshot::default())?;
         let store = Self {
             root: root.to_owned(),
             db: RwLock::new(Arc::new(db)),
             window: Mutex::new(window),
             last_written: Mutex::default(),
             on_unreadable: OnceLock::new(),
+            long_write: Mutex::default(),
+            live: Mutex::default(),
         };
         Ok((store, state, applied))
     }
@@ -173,9 +185,17 @@ impl StateStore {
         // A batch that grows is copied again and again, into fresh pages each time.
         let bytes = delta.records.iter().map(|(_, record)| encoded_size(record) + BESIDE_VERSION_BYTES).sum::<usize>();
         let mut batch = WriteBatch::with_capacity_bytes(bytes + BESIDE_VERSION_BYTES);
+        let mut long_write = None;
+        for (at, record) in delta.bulk_deletions.iter().flat_map(BulkDeletion::records) {
+            put_version(&mut batch, versions, at, &record);
+            if batch.size_in_bytes() >= TOMBSTONE_BATCH_BYTES {
+                // They count only with the applied mark, which is in the last batch.
+                long_write.get_or_insert_with(|| self.long_write.lock().unwrap_or_else(PoisonError::into_inner));
+                self.report_damage(db.write_opt(std::mem::take(&mut batch), &unlogged()).map_err(Error::from))?;
+            }
+        }
         for (at, record) in &delta.records {
-            let stored = codec::encode_with_checksum(at.revision, record, encoded_size(record));
-            batch.put_cf(versions, version_key(*at), stored);
+            put_version(&mut batch, versions, *at, record);
         }
         for (id, lease) in &delta.leases {
             let key = id.to_be_bytes();
@@ -273,6 +293,7 @@ impl StateStore {
     /// When the disk fails or the folder exists.
     pub fn checkpoint(&self, path: &Path) -> Result<LastApplied, Error> {
         let db = self.db();
+        let _no_long_write = self.long_write.lock().unwrap_or_else(PoisonError::into_inner);
         self.report_damage(flush(&db))?;
         Checkpoint::new(&**db)?.create_checkpoint(path)?;
         Self::inspect(path)
@@ -304,9 +325,22 @@ impl StateStore {
     /// # Errors
     /// When it is damaged, has another format, or is encrypted with other keys.
     pub fn verify(path: &Path, keyring: Arc<dyn Keyring>) -> Result<VerifiedCheckpoint, Error> {
-        let db = open_checkpoint(path)?;
-        StoredRows::of(&db).verify()?;
-        Ok(VerifiedCheckpoint(load(&db, keyring)?))
+        VerifiedCheckpoint::load(path, keyring, &Snapshot::default())
+    }
+
+    /// Names the state in memory, for [`StateStore::verify_beside`].
+    pub fn share_entries_with(&self, live: Weak<WatchCache>) {
+        *self.live.lock().unwrap_or_else(PoisonError::into_inner) = live;
+    }
+
+    /// As [`StateStore::verify`], for one checkpoint at a time. Only the entries that the state in memory lacks take more memory.
+    ///
+    /// # Errors
+    /// Those of [`StateStore::verify`].
+    pub fn verify_beside(&self, path: &Path, keyring: Arc<dyn Keyring>) -> Result<VerifiedCheckpoint, Error> {
+        let live = self.live.lock().unwrap_or_else(PoisonError::into_inner);
+        let snapshot = live.upgrade().map(|cache| cache.snapshot()).unwrap_or_default();
+        VerifiedCheckpoint::load(path, keyring, &snapshot)
     }
 
     /// Replaces the state by a received checkpoint, whose folder is moved. A crash leaves the old or the new state.
@@ -337,6 +371,12 @@ impl StateStore {
 pub struct VerifiedCheckpoint(Loaded);
 
 impl VerifiedCheckpoint {
+    fn load(path: &Path, keyring: Arc<dyn Keyring>, live: &Snapshot) -> Result<Self, Error> {
+        let db = open_checkpoint(path)?;
+        StoredRows::of(&db).verify()?;
+        Ok(Self(load(&db, keyring, live)?))
+    }
+
     /// The contents of a checkpoint outside of a RocksDB database, as the simulator's.
     pub fn from_parts(state: State, applied: LastApplied) -> Self {
         Self(Loaded { state, applied, window: StoredWindow::default() })
@@ -375,6 +415,24 @@ fn open_read_only(path: &Path, options: &Options) -> Result<DB, Error> {
             Err(Error::UnknownVersion { what: "the snapshot", found, supported: LAYOUT })
         }
     }
+}
+
+fn put_version(batch: &mut WriteBatch, versions: &rocksdb::ColumnFamily, at: RevisionKey, record: &VersionRecord) {
+    batch.put_cf(versions, version_key(at), codec::encode_with_checksum(at.revision, record, encoded_size(record)));
+}
+
+/// Removes what a crash has left of a bulk deletion. The log still has its entry.
+fn remove_unapplied_tombstones(db: &DB) -> Result<(), Error> {
+    let versions = family(db, VERSIONS);
+    let first = version_key(RevisionKey::after(read_applied_mark(db)?.scalars.revision));
+    for item in db.iterator_cf(versions, IteratorMode::From(&first, Direction::Forward)) {
+        let (key, stored) = item?;
+        let (_, record) = read_version(&key, &stored)?;
+        if record.payload.is_none() {
+            db.delete_cf_opt(versions, &key, &unlogged())?;
+        }
+    }
+    Ok(())
 }
 
 fn flush(db: &DB) -> Result<(), Error> {
@@ -436,10 +494,9 @@ struct Loaded {
     window: StoredWindow,
 }
 
-fn load(db: &DB, keyring: Arc<dyn Keyring>) -> Result<Loaded, Error> {
+fn load(db: &DB, keyring: Arc<dyn Keyring>, live: &Snapshot) -> Result<Loaded, Error> {
     let mut state = State::new(keyring);
     let mark = read_applied_mark(db)?;
-    version_reader::load_all(db, &mut state)?;
     for item in db.iterator_cf(family(db, LEASES), IteratorMode::Start) {
         let (key, stored) = item?;
         let (id, lease) = read_lease(&key, &stored)?;
@@ -449,6 +506,8 @@ fn load(db: &DB, keyring: Arc<dyn Keyring>) -> Result<Loaded, Error> {
         let (key, stored) = item?;
         state.load_cluster_metadata(&read_cluster_metadata(&key, &stored)?);
     }
+    // After the metadata, which limits the version index.
+    version_reader::load_all(db, &mut state, live)?;
     let window = StoredWindow::load(db, family(db, WINDOW), &mut state)?;
     if !state.finish_load(mark.scalars) {
         let detail = "the hash over the live entries is not the one that was stored".to_owned();
@@ -469,8 +528,8 @@ impl HistoryTable for StateStore {
 }
 
 impl History for StateStore {
-    fn after(&self, after: Revision, max: usize) -> BoxFuture<'_, Vec<StoredChange>> {
-        Box::pin(self.read_history(move |db| page(db, after, max)))
+    fn page(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, ChangePage> {
+        Box::pin(self.read_history(move |db| page(db, first, max)))
     }
 
     fn versions_at(&self, later: Vec<RevisionKey>, revision: Revision) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
@@ -504,22 +563,40 @@ impl StateStore {
     }
 }
 
-/// A page of history ends with the revision that reaches this size: each watch that is behind reads its own.
+/// A page of history ends with the revision that reaches this size: each watch that is behind reads its own. A revision that
+/// is larger by itself is split.
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
-fn page(db: &DB, after: Revision, max: usize) -> Result<Vec<StoredChange>, Error> {
+fn page(db: &DB, first: RevisionKey, max: usize) -> Result<ChangePage, Error> {
     let versions = family(db, VERSIONS);
-    let mut page = Vec::new();
-    let (mut last, mut bytes) = (after, 0);
-    let first = version_key(RevisionKey { revision: after + 1, sub: 0 });
-    for item in db.iterator_cf(versions, IteratorMode::From(&first, Direction::Forward)) {
+    // Later revisions may be incomplete.
+    let applied = read_applied_mark(db)?.scalars.revision;
+    let mut page: Vec<StoredChange> = Vec::new();
+    let mut bytes = 0;
+    // The length and the size of the page before its last revision.
+    let mut whole_len = 0;
+    let mut whole_bytes = 0;
+    for item in db.iterator_cf(versions, IteratorMode::From(&version_key(first), Direction::Forward)) {
         let (key, stored) = item?;
         let Some(at) = parse_version_key(&key) else { break };
-        if (page.len() >= max || bytes >= PAGE_BYTES_MAX) && at.revision > last {
+        if page.last().is_some_and(|last| at.revision > last.at.revision) {
+            if page.len() >= max || bytes >= PAGE_BYTES_MAX || first.sub > 0 {
+                break;
+            }
+            whole_len = page.len();
+            whole_bytes = bytes;
+        } else if bytes - whole_bytes >= PAGE_BYTES_MAX {
+            if whole_len == 0 {
+                return Ok(ChangePage { changes: page, rest: Some(at) });
+            }
+            page.truncate(whole_len);
             break;
         }
-        last = at.revision;
+
         let record = read_record(at, &stored)?;
+        if at.revision > applied {
+            break;
+        }
         let previous = match record.previous {
             None => None,
             Some(p) => {
@@ -528,10 +605,10 @@ fn page(db: &DB, after: Revision, max: usize) -> Result<Vec<StoredChange>, Error
                 stored.map(|stored| read_record(p, &stored)).transpose()?
             }
         };
-        bytes += stored.len();
+        bytes += stored.len() + CHANGE_OVERHEAD_BYTES;
         page.push(StoredChange { at, record, previous });
     }
-    Ok(page)
+    Ok(ChangePage { changes: page, rest: None })
 }
 
 #[cfg(test)]
@@ -559,7 +636,7 @@ mod tests {
         let is_reported = Arc::new(AtomicBool::new(false));
         let flag = is_reported.clone();
         store.on_unreadable(Box::new(move |error| flag.store(error.is_damage(), Ordering::Release)));
-        let mut reading = store.after(1, 10);
+        let mut reading = store.page(RevisionKey::after(1), 10);
         while !is_reported.load(Ordering::Acquire) {
             let page = tokio::time::timeout(Duration::from_millis(1), &mut reading).await;
             assert!(page.is_err(), "a page was served: {page:?}");
@@ -580,7 +657,7 @@ mod tests {
         begun.put_cf_opt(family(&begun, META), b"key", b"value", &unlogged()).unwrap();
         store.install(&received, checkpoint).unwrap();
         flush(&begun).expect("its files stay");
-        assert!(page(&begun, 0, 1).unwrap().is_empty());
+        assert!(page(&begun, RevisionKey::after(0), 1).unwrap().changes.is_empty());
         drop(begun);
         assert!(!folder_of(folder.path(), 0).exists());
         assert!(folder_of(folder.path(), 1).exists());

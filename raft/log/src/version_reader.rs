@@ -6,13 +6,13 @@ use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 
-use raft_state::{Entry, IndexedVersion, Keyring, Payload, Refusal, Revision, RevisionKey, Siblings, State};
+use raft_state::{Entry, IndexedVersion, Keyring, Payload, Refusal, Revision, RevisionKey, Siblings, Snapshot, State};
 use rocksdb::DB;
 use rustix::fs::{Advice, fadvise};
 
-use crate::Error;
 use crate::scan::uncached_reads;
 use crate::state_format::{VERSIONS, family, parse_version_key, read_version, version_key};
+use crate::{Error, memory_limit};
 
 /// With more, the thread that builds the maps would be the only one that matters.
 const READERS_MAX: usize = 4;
@@ -25,7 +25,10 @@ const ADVICE_BYTES: usize = 128 << 10;
 
 /// A reader hands over so many bytes at a time, and is so many batches ahead at most. Each batch wakes the thread that builds the maps.
 const BATCH_BYTES: usize = 1 << 20;
-const BATCHES_AHEAD: usize = 32;
+const BATCHES_AHEAD_MAX: u8 = 32;
+
+/// What a decoded version takes beside its stored bytes.
+const DECODED_BYTES: usize = 160;
 
 /// The versions from a revision up to the next stretch, and about where they are stored.
 struct Stretch {
@@ -52,17 +55,18 @@ enum Version {
 /// Versions, and whether their stretch ends with them.
 type Batch = Result<(Vec<Version>, bool), Error>;
 
-/// Loads each version into the state, in the order of the revisions, until the first error.
-pub(crate) fn load_all(db: &DB, state: &mut State) -> Result<(), Error> {
+/// Loads each version into the state, in the order of the revisions, until the first error. The versions that `live` has
+/// are shared with it.
+pub(crate) fn load_all(db: &DB, state: &mut State, live: &Snapshot) -> Result<(), Error> {
     let (stretches, keyring) = (&stretches(db)?, &*state.keyring().clone());
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let count = cores.min(READERS_MAX).min(stretches.len());
     std::thread::scope(|scope| {
         let mut readers = Vec::new();
         for first in 0..count {
-            let (sender, batches) = mpsc::sync_channel(BATCHES_AHEAD);
+            let (sender, batches) = mpsc::sync_channel(memory_limit::buffers(BATCHES_AHEAD_MAX).into());
             let work = move || {
-                let mut reader = Reader { db, keyring, siblings: Siblings::default(), batches: sender };
+                let mut reader = Reader { db, keyring, live, siblings: Siblings::default(), batches: sender };
                 let mut own = (first..stretches.len()).step_by(count);
                 own.all(|at| {
                     stretches.get(at + count).into_iter().for_each(Stretch::prefetch);
@@ -120,6 +124,7 @@ fn stretches(db: &DB) -> Result<Vec<Stretch>, Error> {
 struct Reader<'a> {
     db: &'a DB,
     keyring: &'a dyn Keyring,
+    live: &'a Snapshot,
     siblings: Siblings,
     batches: mpsc::SyncSender<Batch>,
 }
@@ -127,7 +132,7 @@ struct Reader<'a> {
 impl Reader<'_> {
     /// Reads one stretch; false when nothing more is to be read.
     fn read(&mut self, start: Revision, end: Option<Revision>) -> bool {
-        let Self { db, keyring, siblings, batches } = self;
+        let Self { db, keyring, live, siblings, batches } = self;
         let key_of = |revision| version_key(RevisionKey { revision, sub: 0 });
         let mut options = uncached_reads();
         if let Some(end) = end {
@@ -143,7 +148,10 @@ impl Reader<'_> {
             while let Some((key, stored)) = rows.item().filter(|_| bytes < BATCH_BYTES) {
                 let (at, record) = read_version(key, stored)?;
                 versions.push(match Entry::from_record(at, &record, *keyring) {
-                    Some(entry) => Version::Put(siblings.share(entry)),
+                    Some(entry) => Version::Put(match live.get(&entry.key) {
+                        Some(known) if **known == entry && known.value() == entry.value() => known.clone(),
+                        _ => siblings.share(entry),
+                    }),
                     None if record.payload.is_none() => Version::Deletion(
                         record.key.into(),
                         IndexedVersion { at, create_revision: record.create_revision },
@@ -156,7 +164,7 @@ impl Reader<'_> {
                         return Err(Error::Damaged { what: "the state", detail });
                     }
                 });
-                bytes += stored.len();
+                bytes += stored.len() + DECODED_BYTES;
                 rows.next();
             }
             rows.status()?;

@@ -13,7 +13,7 @@ use std::sync::{Arc, mpsc};
 use bytes::Bytes;
 use raft_log::{LastApplied, Log, RecoveredLog, StateStore};
 use raft_state::history::History;
-use raft_state::{Action, Command, CommandId, Expect, ObjectCommand, Payload, SequencedCommand, State};
+use raft_state::{Action, Command, CommandId, Expect, ObjectCommand, Payload, RevisionKey, SequencedCommand, State};
 use tests_solo::TestKeyring;
 
 const FAULTS: usize = 1000;
@@ -90,7 +90,7 @@ fn fill_state(root: &Path, checkpoint: &Path) -> (BTreeMap<u64, u128>, LastAppli
 }
 
 async fn history(store: &StateStore) -> Vec<(u64, u32, Bytes)> {
-    let page = store.after(0, usize::MAX).await;
+    let page = store.page(RevisionKey::after(0), usize::MAX).await.changes;
     page.into_iter().map(|stored| (stored.at.revision, stored.at.sub, stored.record.key)).collect()
 }
 

@@ -1,5 +1,6 @@
 //! Tests of the log and the state on disk.
 
 mod damage;
+mod memory;
 mod snapshot_install;
 mod state;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use raft_log::{LastApplied, StateStore};
 use raft_state::history::History;
-use raft_state::{Action, Command, CommandId, Expect, ObjectCommand, Payload, SequencedCommand, State};
+use raft_state::{Action, Command, CommandId, Expect, ObjectCommand, Payload, RevisionKey, SequencedCommand, State};
 use tests_solo::TestKeyring;
 
 const LENGTH: Duration = Duration::from_secs(4);
@@ -81,7 +81,7 @@ fn installing_a_snapshot_disturbs_no_other_operation() {
         scope.spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
             while !over() {
-                runtime.block_on(store.after(0, 10));
+                runtime.block_on(store.page(RevisionKey::after(0), 10));
             }
         });
     });

@@ -11,7 +11,7 @@ use raft_state::store::PastRead;
 use raft_state::txn::{Op, Put};
 use raft_state::{
     Action, Command, CommandId, Expect, HistoryCommand, KeyRange, Keyring, ObjectCommand, Outcome, Payload,
-    SequencedCommand, Snapshot, State, Txn, WatchCache,
+    RevisionKey, SequencedCommand, Snapshot, State, Txn, WatchCache,
 };
 use tests_solo::TestKeyring;
 
@@ -205,12 +205,20 @@ async fn history_reaches_down_to_the_compaction_floor() {
     let folder = tempfile::tempdir().unwrap();
     let (mut world, _) = World::open(folder.path());
     fill(&mut world);
-    let page = world.store.after(10, 5).await;
+    let page = world.store.page(RevisionKey::after(10), 5).await.changes;
     assert_eq!(page.iter().map(|s| s.at.revision).collect::<Vec<_>>(), [11, 12, 13, 14, 15]);
     assert!(page.iter().all(|stored| stored.event(&TestKeyring).is_some()));
     world.run(Command::Compact { revision: 30 });
     let live = world.live();
-    assert!(world.store.after(30, 3).await.iter().all(|stored| stored.event(&TestKeyring).is_some()));
+    assert!(
+        world
+            .store
+            .page(RevisionKey::after(30), 3)
+            .await
+            .changes
+            .iter()
+            .all(|stored| stored.event(&TestKeyring).is_some())
+    );
     world.store.flush().unwrap();
     drop(world);
     assert_eq!(World::open(folder.path()).0.live(), live);
@@ -224,7 +232,7 @@ async fn a_deletion_at_the_floor_is_kept_until_the_next_compaction() {
     world.delete("a");
     world.put("b", plain("other"));
     world.run(Command::Compact { revision: 3 });
-    let page = world.store.after(2, 10).await;
+    let page = world.store.page(RevisionKey::after(2), 10).await.changes;
     assert_eq!(page.iter().map(|stored| stored.at.revision).collect::<Vec<_>>(), [3, 4]);
     assert!(page[0].event(&TestKeyring).is_none(), "the version before is compacted");
     let event = page[0].event_without_previous(&TestKeyring).unwrap();
@@ -235,7 +243,7 @@ async fn a_deletion_at_the_floor_is_kept_until_the_next_compaction() {
     let (mut world, _) = World::open(folder.path());
     assert_eq!(world.live(), live);
     world.run(Command::Compact { revision: 4 });
-    assert_eq!(world.store.after(0, 10).await.len(), 1);
+    assert_eq!(world.store.page(RevisionKey::after(0), 10).await.changes.len(), 1);
 }
 
 #[test]
@@ -292,9 +300,9 @@ async fn transactions_and_leases_survive_a_restart() {
     assert_eq!(snapshot.leases().keys().copied().collect::<Vec<_>>(), [5]);
     assert_eq!(snapshot.attached(5).collect::<Vec<_>>(), ["c"]);
     // A page holds whole revisions, with the versions before.
-    let page = world.store.after(1, 1).await;
+    let page = world.store.page(RevisionKey::after(1), 1).await.changes;
     assert_eq!(page.iter().map(|s| (s.at.revision, s.at.sub)).collect::<Vec<_>>(), [(2, 0), (2, 1), (2, 2)]);
-    let page = world.store.after(2, 10).await;
+    let page = world.store.page(RevisionKey::after(2), 10).await.changes;
     assert!(page.iter().all(|stored| stored.previous.is_some()));
     // The keys of a lease go at one revision, after a restart too.
     assert_eq!(world.run(Command::LeaseRevoke { id: 5 }), Outcome::LeaseEnded { revision: 4, deleted: 1 });

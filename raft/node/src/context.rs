@@ -13,6 +13,7 @@ use crate::metrics::Metrics;
 use crate::peer::connections::Peers;
 use crate::raft::Raft;
 use crate::state::applied::AppliedState;
+use crate::state::apply_backlog::ApplyBacklog;
 use crate::state::reader::StateReader;
 
 /// Handles of a running member: its Raft core, its state, its peers, and who leads. Clones share them.
@@ -25,6 +26,7 @@ pub(crate) struct Context {
     pub(crate) reader: Arc<StateReader>,
     /// How far this member has applied the log.
     pub(crate) applied: watch::Receiver<AppliedState>,
+    pub(crate) backlog: ApplyBacklog,
     pub(crate) leader: watch::Receiver<LeaderView>,
     pub(crate) leader_contact: Arc<LeaderContact>,
     pub(crate) status: watch::Receiver<StoreStatus>,

@@ -87,5 +87,5 @@ pub use transport::socket::set_options as set_peer_socket_options;
 
 pub use api_proto::peer::MemberTiming;
 pub use raft_admission::{Ballot, Position};
-pub use raft_log::Identity;
+pub use raft_log::{Identity, set_memory_limit};
 pub use raft_state::Keyring;

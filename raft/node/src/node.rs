@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use planted_bugs::planted;
 use raft_admission::Position;
 use raft_state::object_history::HistoryTable;
-use raft_state::store::memory_budget::{MemoryUsage, default_budget};
+use raft_state::store::memory_budget::{Exemption, MemoryUsage, default_budget};
 use raft_state::store::{
     BoxFuture, Cursor, Interruption, LeaseTime, Member, MemberKind, PastRead, PastState, ProposeError, ReadError,
     ReadLevel, Rejection, Store, StoreStatus, WatchError,
@@ -32,6 +32,7 @@ use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::members::admin::{AdminClient, AdminError, ClusterStatus};
 use crate::members::removal::RejoinRefusal;
 use crate::metrics::{Metrics, increment};
+use crate::propose::byte_window::{ByteWindow, copied_bytes, window_bytes};
 use crate::propose::key_check::KeyCheck;
 use crate::propose::manager_window::ManagerWindow;
 use crate::propose::router::ProposalQueue;
@@ -60,6 +61,7 @@ pub struct Node {
     pub(crate) proposals: ProposalQueue,
     pub(crate) key_check: KeyCheck,
     pub(crate) manager_window: Arc<ManagerWindow>,
+    pub(crate) byte_window: ByteWindow,
     pub(crate) read_index: ReadIndexQueue,
     pub(crate) leases: LeaseQueue,
     pub(crate) write_refusal: Arc<CurrentRefusal>,
@@ -362,17 +364,43 @@ impl Node {
         }
     }
 
-    async fn propose_now(&self, commands: Vec<Command>, deadline: Instant) -> Result<Vec<Outcome>, ProposeError> {
+    /// Waits until all members have the memory to apply these commands, beside this member's other proposals.
+    async fn reserve_bytes(
+        &self,
+        commands: &[Command],
+        deadline: Instant,
+    ) -> Result<Option<tokio::sync::SemaphorePermit<'_>>, ProposeError> {
+        /// One proposal may copy a part in this many of the memory. Apply holds it three times.
+        const MEMORY_SHARE: usize = 16;
+        let state = self.snapshot();
+        let bytes = commands.iter().map(|command| copied_bytes(command, &state)).sum();
+        drop(state);
+
+        let memory_bytes = self.context.applied.borrow().buffer_memory_bytes;
+        let limit = self.context.config.limits.proposal_bytes.max(memory_bytes / MEMORY_SHARE);
+        if bytes > limit {
+            return Err(ProposeError::NotApplied(Rejection::TooLarge { bytes, limit }));
+        }
+        self.byte_window.enter(bytes, window_bytes(memory_bytes, self.memory_usage()), deadline).await
+    }
+
+    async fn propose_now(
+        &self,
+        commands: Vec<Command>,
+        exemption: Option<Exemption>,
+        deadline: Instant,
+    ) -> Result<Vec<Outcome>, ProposeError> {
         if commands.is_empty() {
             return Ok(Vec::new());
         }
         let timeouts = &self.context.peers.timeouts;
         let _place = self.manager_window.enter(&commands, || timeouts.round_trip() + timeouts.sync(), deadline).await?;
+        let _room = self.reserve_bytes(&commands, deadline).await?;
         let rejected = |why| Err(ProposeError::NotApplied(why));
         if let Err(why) = self.refuse_when_stopping() {
             return rejected(Rejection::Stopping(why));
         }
-        let over_budget = || self.memory_usage()?.check(&commands, || self.snapshot());
+        let over_budget = || self.memory_usage()?.check(&commands, exemption, || self.snapshot());
         if let Some(refusal) = self.write_refusal.check(&commands).or_else(over_budget) {
             return rejected(Rejection::ReadOnly(refusal));
         }
@@ -484,7 +512,16 @@ impl Node {
 
 impl Store for Node {
     fn propose(&self, commands: Vec<Command>, deadline: Instant) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
-        Box::pin(self.propose_now(commands, deadline))
+        Box::pin(self.propose_now(commands, None, deadline))
+    }
+
+    fn propose_exempt(
+        &self,
+        commands: Vec<Command>,
+        exemption: Exemption,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
+        Box::pin(self.propose_now(commands, Some(exemption), deadline))
     }
 
     fn read(&self, level: ReadLevel, deadline: Instant) -> BoxFuture<'_, Result<Snapshot, ReadError>> {

@@ -45,6 +45,7 @@ use crate::service::handlers::PeerHandlers;
 use crate::service::listener::{PeerListener, ServerCertificate};
 use crate::shutdown::{HeldResources, MemberThreads};
 use crate::state::applied::AppliedState;
+use crate::state::apply_backlog::ApplyBacklog;
 use crate::state::machine::OpenedState;
 use crate::state::pending_proposals::PendingProposals;
 use crate::state::reader::StateReader;
@@ -210,12 +211,13 @@ async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldRe
         snapshot_check: SentSnapshotCheck { damage, storage, keyring: config.keyring.clone() },
         retention,
     };
+    let backlog = ApplyBacklog { size: log.size(), committed: log.disk().commits(), applied: applied.clone() };
     let raft_config = Arc::new(config.raft().map_err(StartError::Config)?);
     let raft = Raft::build(identity.member, raft_config, network, log, machine)
         .await
         .map_err(|e| StartError::Raft(e.to_string()))?;
     let resources = HeldResources { reader: reader.clone(), applier: thread, peers: peers.clone(), lock };
-    let core = Core { raft, peers, reader, applied, damage_reports, maintained };
+    let core = Core { raft, peers, reader, applied, backlog, damage_reports, maintained };
     let port = PeerPort { service, closing, snapshot_receiver };
     Ok((run(config, shared, core, port, Applicant { identity, had_entries, inquiry, founders }), resources))
 }
@@ -241,6 +243,7 @@ struct Core {
     peers: Arc<Peers>,
     reader: Arc<StateReader>,
     applied: watch::Receiver<AppliedState>,
+    backlog: ApplyBacklog,
     /// Damage that was found on this member's disk.
     damage_reports: mpsc::UnboundedReceiver<String>,
     maintained: Maintained,
@@ -263,7 +266,7 @@ struct Applicant {
 
 /// Starts Raft and every task of this member.
 fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort, applicant: Applicant) -> Arc<Node> {
-    let Core { raft, peers, reader, applied, damage_reports, maintained } = core;
+    let Core { raft, peers, reader, applied, backlog, damage_reports, maintained } = core;
     let SharedParts { metrics, pending_writes, pending, removed_ids, hash_history, hooks, .. } = shared;
     let Applicant { identity, had_entries, inquiry, founders } = applicant;
     let (leader_sender, leader) = watch::channel(LeaderView::default());
@@ -272,7 +275,8 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
     let (status_sender, status) = watch::channel(status);
     let (exit, leader_contact) = (hooks.exit, Arc::default());
     let gate = inquiry.gate.clone();
-    let context = Context { config, gate, raft, peers, reader, applied, leader, leader_contact, status, metrics, exit };
+    let context =
+        Context { config, gate, raft, peers, reader, applied, backlog, leader, leader_contact, status, metrics, exit };
 
     let responder = maintenance::responder(&context, pending.clone(), hash_history, hooks.faults);
     let (read_index, pending_reads) = ReadIndexQueue::new();
@@ -289,6 +293,7 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
         proposals,
         key_check: propose::key_check::KeyCheck::default(),
         manager_window: Arc::new(propose::manager_window::ManagerWindow::new()),
+        byte_window: propose::byte_window::ByteWindow::new(),
         read_index: read_index.clone(),
         leases: leases.clone(),
         write_refusal: responder.write_refusal.clone(),

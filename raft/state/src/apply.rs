@@ -6,11 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use planted_bugs::planted;
 
+use crate::bulk_deletion::{BulkDeletion, tombstone};
 use crate::cluster_metadata::ClusterMetadataChange;
 use crate::cluster_metadata::request_table::RequestTable;
 use crate::command::{Action, Command, CommandId, Expect, ObjectCommand, SequencedCommand};
 use crate::entry::{Entry, Siblings};
-use crate::event::Event;
+use crate::event::{CHANGE_OVERHEAD_BYTES, Event};
 use crate::history::version_index::{IndexedVersion, is_indexed};
 use crate::keyring::Keyring;
 use crate::lease::Lease;
@@ -20,7 +21,7 @@ use crate::payload::Payload;
 use crate::retry_window::RetryWindow;
 use crate::scalars::Scalars;
 use crate::snapshot::Snapshot;
-use crate::state_delta::StateDelta;
+use crate::state_delta::{StateDelta, merge};
 use crate::state_hash::digest_scalars;
 use crate::store::memory_budget::{OVERHEAD_BYTES, entry_bytes};
 use crate::version_record::{RevisionKey, VersionRecord};
@@ -33,15 +34,27 @@ pub(crate) mod premise;
 mod requests;
 mod txn;
 
+/// Range deletions of one log entry make events and records of this size at once, as a full entry of puts does. Further ones are
+/// [bulk deletions](BulkDeletion).
+const DELETED_BYTES_MAX: usize = 1 << 20;
+
 /// The result of applying one log entry.
 #[derive(Debug, Default)]
 pub struct ApplyResult {
     /// The outcome of each command, in order.
     pub outcomes: Vec<Outcome>,
-    /// The watch events, in order of revision.
+    /// The watch events, in order of revision, without those of bulk deletions.
     pub events: Vec<Event>,
     /// The changes to write to disk.
     pub delta: StateDelta,
+}
+
+impl ApplyResult {
+    /// Takes all events, in order. The delta must have been written, because it loses its bulk deletions.
+    pub fn take_events(&mut self) -> impl Iterator<Item = Event> + use<> {
+        let bulk = std::mem::take(&mut self.delta.bulk_deletions).into_iter().flat_map(BulkDeletion::into_events);
+        merge(std::mem::take(&mut self.events).into_iter(), bulk, |event| event.entry.revision_key())
+    }
 }
 
 /// The replicated state: keyspace, leases, cluster metadata and the retry window.
@@ -55,6 +68,9 @@ pub struct State {
     entry_bytes: u64,
     /// Empty between log entries.
     unwritten: charges::Unwritten,
+    /// What the range deletions of the current log entry count towards [`DELETED_BYTES_MAX`].
+    deleted_bytes: usize,
+    responses: txn::ResponseBudget,
     keyring: Arc<dyn Keyring>,
 }
 
@@ -72,6 +88,8 @@ impl State {
             siblings: Siblings::default(),
             entry_bytes: 0,
             unwritten: charges::Unwritten::default(),
+            deleted_bytes: 0,
+            responses: txn::ResponseBudget::default(),
             keyring,
         }
     }
@@ -117,6 +135,7 @@ impl State {
     pub fn load_cluster_metadata(&mut self, change: &ClusterMetadataChange) {
         if !self.requests.load(change) {
             self.live.cluster_metadata.apply(change);
+            self.live.version_index.set_memory(self.live.cluster_metadata.buffer_memory_bytes());
         }
     }
 
@@ -188,8 +207,16 @@ impl State {
 
     /// Applies the commands of one log entry. Every command has an outcome.
     pub fn apply(&mut self, commands: &[SequencedCommand]) -> ApplyResult {
+        self.apply_for(commands, |_| true)
+    }
+
+    /// As [`State::apply`]. Only the transactions of awaited commands read their ranges and have responses.
+    pub fn apply_for(&mut self, commands: &[SequencedCommand], is_awaited: impl Fn(CommandId) -> bool) -> ApplyResult {
         let mut applied = ApplyResult::default();
+        self.deleted_bytes = 0;
+        self.responses = txn::ResponseBudget::default();
         for sequenced in commands {
+            self.responses.is_skipping = !is_awaited(sequenced.id);
             let outcome = match self.window.outcome(sequenced.id) {
                 Some(known) if !planted!(RetryAppliedTwice) => known,
                 _ => {
@@ -217,18 +244,32 @@ impl State {
             applied.outcomes.push(outcome);
         }
         self.write_charges(&mut applied);
-        for (at, record) in &applied.delta.records {
-            self.live.version_index.record(*at, record);
-        }
-        self.live.version_index.prune_some(self.live.scalars.compacted);
+        self.index_versions(&applied.delta);
         for event in &applied.events {
             let added = if event.deleted { 0 } else { entry_bytes(&event.entry) };
             let removed = event.previous.as_deref().map_or(0, entry_bytes);
             self.entry_bytes = (self.entry_bytes + added).saturating_sub(removed);
         }
+        for entry in applied.delta.bulk_deletions.iter().flat_map(|bulk| &bulk.entries) {
+            self.entry_bytes = self.entry_bytes.saturating_sub(entry_bytes(entry));
+        }
         applied.delta.scalars = self.live.scalars;
         self.history.finish(self.live.scalars.revision, &mut applied.delta.history);
         applied
+    }
+
+    fn index_versions(&self, delta: &StateDelta) {
+        let index = &self.live.version_index;
+        if !delta.cluster_metadata.is_empty() {
+            index.set_memory(self.live.cluster_metadata.buffer_memory_bytes());
+        }
+        if delta.bulk_deletions.is_empty() {
+            // This copies no record.
+            delta.records.iter().for_each(|(at, record)| index.record(*at, record));
+        } else {
+            delta.all_records().for_each(|(at, record)| index.record(at, &record));
+        }
+        index.prune_some(self.live.scalars.compacted);
     }
 
     fn apply_one(&mut self, command: &Command, applied: &mut ApplyResult) -> Outcome {
@@ -344,25 +385,34 @@ impl State {
     fn delete(&mut self, change: &mut Change, live: Arc<Entry>) {
         let at = change.next_key();
         self.live.remove(&live.key);
-        let record = VersionRecord {
-            key: live.key_bytes(),
-            payload: None,
-            create_revision: live.create_revision,
-            version: live.version,
-            lease: 0,
-            previous: Some(live.revision_key()),
-        };
-        change.records.push((at, record));
-        let entry = Arc::new(live.deleted_at(at));
-        change.events.push(Event { revision: at.revision, entry, previous: Some(live), deleted: true });
+        change.records.push((at, tombstone(&live)));
+        change.events.push(Event::deletion(live, at));
+    }
+
+    /// Deletes live entries, which are in key order.
+    fn delete_all(&mut self, change: &mut Change, entries: Vec<Arc<Entry>>) {
+        let bytes = entries.iter().map(|entry| entry.key.len() + entry.value_len() + CHANGE_OVERHEAD_BYTES);
+        self.deleted_bytes += bytes.sum::<usize>();
+        // The history of objects needs their events. Beside Kubernetes, no range or lease has an object.
+        let has_objects = || entries.iter().any(|entry| entry.spliced().is_some());
+        if entries.is_empty() || self.deleted_bytes <= DELETED_BYTES_MAX || has_objects() {
+            entries.into_iter().for_each(|entry| self.delete(change, entry));
+            return;
+        }
+
+        entries.iter().for_each(|entry| self.live.remove(&entry.key));
+        let first = change.next_key();
+        change.bulk_keys += entries.len();
+        change.bulk_deletions.push(BulkDeletion { first, entries });
     }
 
     /// Commits a change and returns the store's revision. A change without records takes no revision.
     fn commit(&mut self, change: Change, applied: &mut ApplyResult) -> Revision {
-        if !change.records.is_empty() {
+        if change.next_key().sub > 0 {
             self.live.scalars.revision = change.revision;
             applied.events.extend(change.events);
             applied.delta.records.extend(change.records);
+            applied.delta.bulk_deletions.extend(change.bulk_deletions);
         }
         self.live.scalars.revision
     }
@@ -373,6 +423,8 @@ impl State {
         for event in change.events.iter().rev() {
             self.live.undo(event);
         }
+        // One revision changes a key once, so the order does not matter.
+        self.live.put_all(change.bulk_deletions.into_iter().flat_map(|bulk| bulk.entries));
         self.live.scalars.revision = revision;
     }
 
@@ -395,16 +447,19 @@ struct Change {
     revision: Revision,
     events: Vec<Event>,
     records: Vec<(RevisionKey, VersionRecord)>,
+    bulk_deletions: Vec<BulkDeletion>,
+    /// The number of keys in `bulk_deletions`.
+    bulk_keys: usize,
 }
 
 impl Change {
     fn at(revision: Revision) -> Self {
-        Self { revision, events: Vec::new(), records: Vec::new() }
+        Self { revision, events: Vec::new(), records: Vec::new(), bulk_deletions: Vec::new(), bulk_keys: 0 }
     }
 
     /// The storage key of the next write.
     fn next_key(&self) -> RevisionKey {
-        let sub = u32::try_from(self.records.len()).expect("a command of bounded size");
+        let sub = u32::try_from(self.records.len() + self.bulk_keys).expect("a command of bounded size");
         RevisionKey { revision: self.revision, sub }
     }
 }

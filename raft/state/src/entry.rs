@@ -163,6 +163,11 @@ impl Entry {
         }
     }
 
+    /// About its memory when it shares nothing.
+    pub fn size_bytes(&self) -> usize {
+        size_of::<Self>() + self.key.len() + self.value_len()
+    }
+
     /// [`Entry::value`], to be kept or sent. It may hold on to the entry, so it must not be kept in [`Entry::forms`].
     pub fn bytes(self: &Arc<Self>) -> Bytes {
         struct Owner(Arc<Entry>);

@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::Revision;
 use crate::entry::Entry;
+use crate::{Revision, RevisionKey};
+
+/// About what a change takes beside its key and values: an event, two entries and a record.
+pub const CHANGE_OVERHEAD_BYTES: usize = 512;
 
 /// A change of a key. Events of a prefix are ordered by revision and sub revision, without gaps or repetitions.
 #[derive(Clone, Debug)]
@@ -18,4 +21,16 @@ pub struct Event {
     pub previous: Option<Arc<Entry>>,
     /// Whether the change deleted the key.
     pub deleted: bool,
+}
+
+impl Event {
+    pub(crate) fn deletion(live: Arc<Entry>, at: RevisionKey) -> Self {
+        Self { revision: at.revision, entry: Arc::new(live.deleted_at(at)), previous: Some(live), deleted: true }
+    }
+
+    /// About the memory that it takes when it shares nothing.
+    pub fn size_bytes(&self) -> usize {
+        let previous = self.previous.as_ref().map_or(0, |old| old.key.len() + old.value_len());
+        CHANGE_OVERHEAD_BYTES + self.entry.key.len() + self.entry.value_len() + previous
+    }
 }

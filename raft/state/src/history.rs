@@ -28,11 +28,19 @@ pub struct StoredChange {
     pub previous: Option<VersionRecord>,
 }
 
+/// Stored changes in ascending order: whole revisions, or a part of one large revision.
+#[derive(Clone, Debug, Default)]
+pub struct ChangePage {
+    /// The changes.
+    pub changes: Vec<StoredChange>,
+    /// The next change of the same revision, when the page ends within one.
+    pub rest: Option<RevisionKey>,
+}
+
 /// Access to stored versions by revision. Implementations do not block the caller's thread.
 pub trait History: Send + Sync + 'static {
-    /// Reads about `max` changes with revisions above `after`, fewer of large values, in ascending order. A revision is never
-    /// split.
-    fn after(&self, after: Revision, max: usize) -> BoxFuture<'_, Vec<StoredChange>>;
+    /// Reads about `max` changes from `first` on, fewer of large values.
+    fn page(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, ChangePage>;
 
     /// The result of [`walk_back`] over the stored versions.
     fn versions_at(&self, later: Vec<RevisionKey>, revision: Revision) -> BoxFuture<'_, Option<Vec<StoredVersion>>>;

@@ -30,3 +30,5 @@ impl PartialEq for Entry {
         std::ptr::eq(self, other) || (self.revision_key(), self.digest) == (other.revision_key(), other.digest)
     }
 }
+
+impl Eq for Entry {}

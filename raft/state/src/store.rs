@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::object_history::HistoryTable;
-use crate::store::memory_budget::MemoryUsage;
+use crate::store::memory_budget::{Exemption, MemoryUsage};
 use crate::{Command, Epoch, Event, KeyRange, Outcome, Revision, Snapshot};
 
 /// A boxed future: it keeps the store usable as a trait object.
@@ -26,6 +26,16 @@ pub trait Store: Send + Sync + 'static {
     /// commands may be applied between them. It returns when they are applied **on this member**, so that a later
     /// [`Store::snapshot`] holds them. An error applies to all of the commands, and says whether they may have been applied.
     fn propose(&self, commands: Vec<Command>, deadline: Instant) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>>;
+
+    /// As [`Store::propose`], for writes that may take a full store above its memory budget.
+    fn propose_exempt(
+        &self,
+        commands: Vec<Command>,
+        _exemption: Exemption,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
+        self.propose(commands, deadline)
+    }
 
     /// Returns a snapshot that is as fresh as `level` requires.
     fn read(&self, level: ReadLevel, deadline: Instant) -> BoxFuture<'_, Result<Snapshot, ReadError>>;
@@ -145,9 +155,12 @@ impl PastState {
 
 /// A watch: a position in the events of a prefix, without a buffer of its own.
 pub trait Cursor: Send {
-    /// Waits for events after the position and takes about `max` of them, in order; a revision is never split. It also
+    /// Waits for events after the position and takes about `max` of them, in order. It also
     /// returns, without events, when the store's revision has moved on without a change of this prefix. Dropping the future
     /// loses no event.
+    ///
+    /// Only a revision with many or large changes is split, see [`EventBatch::partial_revision`]. Each write of an object has a
+    /// revision of its own.
     fn next(&mut self, max: usize) -> BoxFuture<'_, Result<EventBatch, WatchError>>;
 
     /// Makes the cursor wait for a permit before it reads events from disk. It keeps the permit until the next batch is requested.
@@ -173,6 +186,13 @@ pub struct EventBatch {
     pub events: Vec<Event>,
     /// Every event of the prefix up to this revision is taken: the revision of a bookmark.
     pub progress: Revision,
+}
+
+impl EventBatch {
+    /// The revision of all events, when later batches continue it. The batch with its last part has no later revision.
+    pub fn partial_revision(&self) -> Option<Revision> {
+        self.events.last().map(|event| event.revision).filter(|revision| *revision > self.progress)
+    }
 }
 
 /// The state of the store and its cluster, as one member knows it.

@@ -199,8 +199,8 @@ pub struct TxnResult {
     pub responses: Vec<OpResponse>,
 }
 
-/// The responses of a transaction's operations, in memory only. `None` for a retry that the retry window answers, and when
-/// this member installed a snapshot in place of the log entry.
+/// The responses of a transaction's operations, in memory only. `None` for a retry that the retry window answers, when
+/// this member installed a snapshot in place of the log entry, and when the ranges have more keys than its memory allows.
 #[derive(Clone, Debug, Default)]
 pub struct OpResponses(pub Option<Arc<Vec<OpResponse>>>);
 

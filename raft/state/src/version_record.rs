@@ -15,6 +15,13 @@ pub struct RevisionKey {
     pub sub: u32,
 }
 
+impl RevisionKey {
+    /// The lowest key above all changes of a revision.
+    pub fn after(revision: Revision) -> Self {
+        Self { revision: revision + 1, sub: 0 }
+    }
+}
+
 /// One version of a key, or its deletion, as stored under its [`RevisionKey`]. `B` is that of [`Payload`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionRecord<B = Bytes> {

@@ -5,7 +5,7 @@
 
 mod recent_events;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
@@ -13,9 +13,8 @@ use planted_bugs::planted;
 use tokio::sync::watch;
 
 use self::recent_events::RecentEvents;
-use crate::history::{History, StoredChange};
+use crate::history::{ChangePage, History, StoredChange};
 use crate::snapshot::partition;
-use crate::store::memory_budget::entry_bytes;
 use crate::store::{
     BoxFuture, Cursor, DiskReadLimit, DiskReadPermit, EventBatch, PastRead, PastState, ReadError, WatchError,
 };
@@ -25,6 +24,8 @@ use crate::{Entry, Event, KeyRange, Keyring, Revision, RevisionKey, Snapshot};
 const HISTORY_PAGE: usize = 512;
 /// A batch reads no further page once it has this many bytes from disk, which are its watcher's own copy.
 const HISTORY_BYTES_MAX: usize = 1 << 20;
+/// A publication that changes more resources wakes all watchers. Clients of etcd's API can make any number.
+const TOUCHED_MAX: usize = 1024;
 /// The number of old values that a read loads at a time.
 const VERSIONS_PAGE: usize = 32;
 
@@ -57,30 +58,30 @@ impl WatchCache {
     }
 
     /// Publishes the result of applied log entries. Only apply calls it, in log order.
-    pub fn publish(&self, snapshot: Snapshot, events: Vec<Event>) {
+    pub fn publish(&self, snapshot: Snapshot, events: impl IntoIterator<Item = Event>) {
         let revision = snapshot.revision();
-        let touched: Vec<Bytes> = {
-            let mut touched: Vec<Bytes> = Vec::new();
-            for event in &events {
-                let resource = partition(&event.entry.key);
-                if touched.last().is_none_or(|last| last != resource) {
-                    touched.push(Bytes::copy_from_slice(resource));
-                }
-            }
-            touched.sort();
-            touched.dedup();
-            touched
-        };
+        let memory_bytes = snapshot.cluster_metadata().buffer_memory_bytes();
+        let mut touched: BTreeSet<Bytes> = BTreeSet::new();
+        let mut events = events.into_iter().peekable();
+        let has_events = events.peek().is_some();
         {
             let mut ring = self.ring.write().unwrap_or_else(PoisonError::into_inner);
+            ring.set_memory(memory_bytes);
             for event in events {
+                let resource = partition(&event.entry.key);
+                if touched.len() < TOUCHED_MAX && !resource.is_empty() && !touched.contains(resource) {
+                    touched.insert(Bytes::copy_from_slice(resource));
+                }
                 ring.push(event);
             }
         }
         *self.snapshot.write().unwrap_or_else(PoisonError::into_inner) = snapshot;
         self.revision.send_replace(revision);
-        if touched.is_empty() {
+        if !has_events {
             return;
+        }
+        if touched.len() == TOUCHED_MAX {
+            return self.wake_all();
         }
         let wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
         for resource in touched.iter().chain([&Bytes::new()]) {
@@ -176,9 +177,7 @@ impl WatchCache {
     /// Sets a read's keys back to their stored versions.
     async fn load_old_versions(&self, read: &PastRead, state: &mut PastState) -> Result<(), WatchError> {
         let revision = read.revision;
-        let Some(changed) = ChangedKeys::find(read, &state.snapshot) else {
-            return Err(self.compacted(revision).await);
-        };
+        let changed = ChangedKeys::find(read, &state.snapshot, self.later_versions(read, &state.snapshot).await?);
         state.count = Some(changed.count);
         changed.created.into_iter().for_each(|key| state.snapshot.remove(&key));
 
@@ -192,7 +191,7 @@ impl WatchCache {
                 let failed =
                     || WatchError::Stopping(format!("the value of revision {} cannot be decrypted", at.revision));
                 let entry = Arc::new(Entry::from_record(at, &record, &*self.keyring).ok_or_else(failed)?);
-                state.loaded_bytes += entry_bytes(&entry) as usize;
+                state.loaded_bytes += entry.size_bytes();
                 state.snapshot.put(entry.clone());
                 rest = &rest[1..];
                 if state.loaded_bytes >= read.bytes_max && !rest.is_empty() {
@@ -204,16 +203,47 @@ impl WatchCache {
         Ok(())
     }
 
-    /// Events above `after`, from the ring or one page of history. Empty only when there are none.
-    async fn events_after(&self, after: Revision, max: usize, oldest: OldestEvent) -> Result<Vec<Event>, WatchError> {
-        {
-            let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
-            if let Some(events) = ring.after(b"", after) {
-                return Ok(events.take(max).cloned().collect());
+    /// A later version of each key of a read that has been deleted since, and of some that were updated, in key order.
+    async fn later_versions(&self, read: &PastRead, latest: &Snapshot) -> Result<LaterVersions, WatchError> {
+        let revision = read.revision;
+        let Some(mut found) = latest.version_index.first_after(&read.keys, revision, latest.revision()) else {
+            return Err(self.compacted(revision).await);
+        };
+        let unindexed = latest.version_index.dropped().min(latest.revision());
+        let is_live = || latest.get(&read.keys.start).is_some_and(|entry| entry.create_revision <= revision);
+        if revision >= unindexed || (read.keys.is_single() && is_live()) {
+            return Ok(found);
+        }
+
+        let mut next = RevisionKey::after(revision);
+        while next.revision <= unindexed {
+            let ChangePage { changes, rest } = self.history.page(next, HISTORY_PAGE).await;
+            let Some(last) = changes.last() else { return Err(self.compacted(revision).await) };
+            next = rest.unwrap_or(RevisionKey::after(last.at.revision));
+            for StoredChange { at, record, .. } in changes {
+                let is_first = record.previous.is_some_and(|previous| previous.revision <= revision);
+                if is_first && at.revision <= unindexed && read.keys.contains(&record.key) {
+                    found.push((record.key[..].into(), at));
+                }
             }
         }
+        // Pages may lack versions that were compacted while they were read.
+        self.check_not_compacted(revision, OldestEvent::AboveFloor)?;
+
+        found.sort_unstable();
+        found.dedup_by(|later, first| later.0 == first.0);
+        Ok(found)
+    }
+
+    /// One page of history as events, and the next change when it ends within a revision. Empty only when there are none.
+    async fn stored_events(
+        &self,
+        first: RevisionKey,
+        oldest: OldestEvent,
+    ) -> Result<(Vec<Event>, Option<RevisionKey>), WatchError> {
+        let after = first.revision - 1;
         self.check_not_compacted(after, oldest)?;
-        let mut page = self.history.after(after, HISTORY_PAGE).await;
+        let ChangePage { changes: mut page, rest } = self.history.page(first, HISTORY_PAGE).await;
         // The page may lack versions that were compacted while it was read.
         let floor = self.check_not_compacted(after, oldest)?;
         if planted!(DeletionLostInHistory) {
@@ -224,7 +254,7 @@ impl WatchCache {
             false => stored.event(&*self.keyring),
         };
         match page.iter().map(event).collect() {
-            Some(events) => Ok(events),
+            Some(events) => Ok((events, rest)),
             None if page.iter().any(StoredChange::is_compacted) => Err(self.compacted(after).await),
             None => Err(WatchError::Stopping(format!("an event after revision {after} cannot be decrypted"))),
         }
@@ -292,6 +322,7 @@ impl WatchCache {
             feed: self.clone(),
             prefix,
             position: after,
+            rest: None,
             oldest,
             waker,
             limit: None,
@@ -299,6 +330,9 @@ impl WatchCache {
         }))
     }
 }
+
+/// Keys, each with a version after the revision of a read.
+type LaterVersions = Vec<(Arc<[u8]>, RevisionKey)>;
 
 /// The keys of a read that have changed since its revision, up to its limit.
 #[derive(Default)]
@@ -312,9 +346,8 @@ struct ChangedKeys {
 }
 
 impl ChangedKeys {
-    /// Merges the live keys with the version index, without reading the disk. `None` when the revision is compacted.
-    fn find(read: &PastRead, latest: &Snapshot) -> Option<Self> {
-        let indexed = latest.version_index.first_after(&read.keys, read.revision, latest.revision())?;
+    /// Merges the live keys with the later versions, without reading the disk.
+    fn find(read: &PastRead, latest: &Snapshot, indexed: LaterVersions) -> Self {
         let mut indexed = indexed.into_iter().peekable();
         let mut live = latest.between(&read.keys).peekable();
         let mut changed = Self::default();
@@ -325,7 +358,7 @@ impl ChangedKeys {
                 live.next_if(|entry| entry.key == key);
                 at
             } else {
-                let Some(entry) = live.next() else { return Some(changed) };
+                let Some(entry) = live.next() else { return changed };
                 if entry.create_revision > read.revision {
                     if is_wanted {
                         changed.created.push(entry.key.clone());
@@ -357,6 +390,8 @@ pub struct WatchCacheCursor {
     prefix: Bytes,
     /// Every event of the prefix up to this revision was taken.
     position: Revision,
+    /// The next change, when a part of the revision after `position` was taken.
+    rest: Option<RevisionKey>,
     oldest: OldestEvent,
     waker: watch::Receiver<Revision>,
     limit: Option<Arc<dyn DiskReadLimit>>,
@@ -377,7 +412,14 @@ impl WatchCacheCursor {
                 if let (None, Some(limit)) = (&permit, &self.limit) {
                     permit = Some(limit.reserve().await);
                 }
-                let page = self.feed.events_after(batch.progress, HISTORY_PAGE, self.oldest).await?;
+                let (page, rest) = self.feed.stored_events(RevisionKey::after(batch.progress), self.oldest).await?;
+                if let Some(rest) = rest {
+                    // The next calls take this revision in parts, all with this permit.
+                    self.permit = permit;
+                    self.rest = Some(RevisionKey { sub: 0, ..rest });
+                    self.position = batch.progress;
+                    return Ok(batch);
+                }
                 // The oldest revision may have no event: the first of all, or a compacted deletion.
                 if page.is_empty() && batch.progress + 1 == self.feed.snapshot().compacted().max(1) {
                     batch.progress += 1;
@@ -388,8 +430,7 @@ impl WatchCacheCursor {
                     }
                     batch.progress = event.revision;
                     if event.entry.key.starts_with(&self.prefix) {
-                        copied_bytes +=
-                            event.entry.value_len() + event.previous.as_ref().map_or(0, |old| old.value_len());
+                        copied_bytes += event.size_bytes();
                         batch.events.push(event);
                     }
                 }
@@ -409,12 +450,26 @@ impl WatchCacheCursor {
         }
     }
 
+    /// Takes the next part of a large revision. The position moves with the last part.
+    async fn take_part(&mut self, first: RevisionKey) -> Result<EventBatch, WatchError> {
+        let (mut events, rest) = self.feed.stored_events(first, self.oldest).await?;
+        if events.first().is_none_or(|event| event.revision != first.revision) {
+            return Err(self.feed.compacted(self.position).await);
+        }
+        events.retain(|event| event.revision == first.revision && event.entry.key.starts_with(&self.prefix));
+        self.rest = rest;
+        if rest.is_none() {
+            self.position = first.revision;
+        }
+        Ok(EventBatch { events, progress: self.position })
+    }
+
     /// Takes events from the ring; false when the position is behind it.
     fn take_from_ring(&self, max: usize, batch: &mut EventBatch) -> bool {
         let ring = self.feed.ring.read().unwrap_or_else(PoisonError::into_inner);
         let Some(events) = ring.after(&self.prefix, batch.progress) else { return false };
         for event in events {
-            // A revision is never split.
+            // The ring has whole revisions, and they are not split.
             if batch.events.len() >= max && event.revision > batch.progress {
                 return true;
             }
@@ -434,7 +489,9 @@ impl Cursor for WatchCacheCursor {
     }
 
     fn next(&mut self, max: usize) -> BoxFuture<'_, Result<EventBatch, WatchError>> {
-        self.permit = None;
+        if self.rest.is_none() {
+            self.permit = None;
+        }
         Box::pin(async move {
             loop {
                 if let Some(reason) = self.feed.stopped.borrow().clone() {
@@ -443,9 +500,15 @@ impl Cursor for WatchCacheCursor {
                 self.waker.borrow_and_update();
                 let before = self.position;
                 if *self.feed.revision.borrow() > before {
-                    let batch = self.take(max.max(1)).await?;
+                    let batch = match self.rest {
+                        Some(first) => self.take_part(first).await?,
+                        None => self.take(max.max(1)).await?,
+                    };
                     if !batch.events.is_empty() || batch.progress > before {
                         return Ok(batch);
+                    }
+                    if self.rest.is_some() {
+                        continue;
                     }
                 }
                 if self.waker.changed().await.is_err() {

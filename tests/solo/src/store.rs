@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use raft_state::history::{History, StoredChange, StoredVersion, walk_back};
+use raft_state::history::{ChangePage, History, StoredChange, StoredVersion, walk_back};
 use raft_state::object_history::{HistoryTable, Rows};
 use raft_state::store::{
     BoxFuture, Cursor, LeaseTime, PastRead, PastState, ProposeError, ReadError, ReadLevel, Store, StoreStatus,
@@ -19,6 +19,9 @@ use tokio::sync::watch;
 use crate::history_image::HistoryImage;
 use crate::keyring::TestKeyring;
 
+/// A revision with more changes is read in parts, about as from a disk.
+const PART_CHANGES: u32 = 2000;
+
 /// Every version of every key, and the history of objects, in memory.
 #[derive(Default)]
 struct Versions(Mutex<BTreeMap<RevisionKey, VersionRecord>>, Mutex<HistoryImage>);
@@ -26,7 +29,7 @@ struct Versions(Mutex<BTreeMap<RevisionKey, VersionRecord>>, Mutex<HistoryImage>
 impl Versions {
     fn write(&self, delta: &StateDelta) {
         let mut versions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        versions.extend(delta.records.iter().cloned());
+        versions.extend(delta.all_records());
         let mut history = self.1.lock().unwrap_or_else(PoisonError::into_inner);
         history.write(&delta.history, |at| versions[&at].clone());
         if delta.history.coverage.is_some() {
@@ -48,20 +51,21 @@ impl History for Versions {
         Box::pin(std::future::ready(walk_back(&later, revision, |at| versions.get(&at).cloned())))
     }
 
-    fn after(&self, after: Revision, max: usize) -> BoxFuture<'_, Vec<StoredChange>> {
+    fn page(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, ChangePage> {
         let versions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let from = RevisionKey { revision: after + 1, sub: 0 };
-        let end =
-            versions.range(from..).nth(max).map(|(place, _)| RevisionKey { revision: place.revision + 1, sub: 0 });
-        let page = versions
-            .range(from..end.unwrap_or(RevisionKey { revision: u64::MAX, sub: 0 }))
-            .map(|(place, record)| StoredChange {
-                at: *place,
-                record: record.clone(),
-                previous: record.previous.and_then(|p| versions.get(&p).cloned()),
-            })
-            .collect();
-        Box::pin(std::future::ready(page))
+        let mut stored = versions.range(first..).peekable();
+        let mut changes: Vec<StoredChange> = Vec::new();
+        let is_large = |revision| versions.contains_key(&RevisionKey { revision, sub: PART_CHANGES });
+        while let Some((at, record)) = stored.next_if(|(at, _)| match changes.last() {
+            None => true,
+            Some(last) if last.at.revision == at.revision => !at.sub.is_multiple_of(PART_CHANGES),
+            Some(last) => changes.len() <= max && !is_large(last.at.revision) && !is_large(at.revision),
+        }) {
+            let previous = record.previous.and_then(|previous| versions.get(&previous).cloned());
+            changes.push(StoredChange { at: *at, record: record.clone(), previous });
+        }
+        let rest = stored.peek().map(|(at, _)| **at).filter(|at| at.sub > 0);
+        Box::pin(std::future::ready(ChangePage { changes, rest }))
     }
 }
 
@@ -109,7 +113,7 @@ impl Solo {
                 SequencedCommand { id: CommandId { boot: 1, sequence: *sequence }, low_water: *sequence - 1, command }
             })
             .collect();
-        let applied = state.apply(&stamped);
+        let mut applied = state.apply(&stamped);
         self.versions.write(&applied.delta);
         let snapshot = state.snapshot();
         self.status.send_modify(|status| {
@@ -117,7 +121,7 @@ impl Solo {
             status.epoch = snapshot.epoch();
             status.applied_index += 1;
         });
-        self.watch_cache.publish(snapshot, applied.events);
+        self.watch_cache.publish(snapshot, applied.take_events());
         applied.outcomes
     }
 }

@@ -1,17 +1,18 @@
 //! The files of the state, as a member uses them: `raft/log` in production, or those of the simulator.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use raft_log::{Error, LastApplied, OnUnreadable, StateStore, VerifiedCheckpoint};
 use raft_state::history::History;
 use raft_state::object_history::HistoryTable;
-use raft_state::{Keyring, Revision, State, StateDelta};
+use raft_state::{Keyring, Revision, State, StateDelta, WatchCache};
 
-/// The state on a disk. All methods except [`History::after`] may block. [`StateStore`] documents them.
+/// The state on a disk. All methods except [`History::page`] may block. [`StateStore`] documents them.
 #[allow(missing_docs, reason = "as in StateStore")]
 pub trait StateStorage: History + HistoryTable {
     fn on_unreadable(&self, callback: OnUnreadable);
+    fn share_entries_with(&self, _live: Weak<WatchCache>) {}
     fn write(&self, delta: &StateDelta, applied: &LastApplied) -> Result<(), Error>;
     fn flush(&self) -> Result<(), Error>;
     fn compact(&self, to: Revision) -> Result<(), Error>;
@@ -52,7 +53,11 @@ impl StateStorage for StateStore {
     }
 
     fn verify_checkpoint(&self, path: &Path, keyring: Arc<dyn Keyring>) -> Result<VerifiedCheckpoint, Error> {
-        Self::verify(path, keyring)
+        self.verify_beside(path, keyring)
+    }
+
+    fn share_entries_with(&self, live: Weak<WatchCache>) {
+        self.share_entries_with(live);
     }
 
     fn install(&self, received: &Path, examined: VerifiedCheckpoint) -> Result<(State, LastApplied), Error> {

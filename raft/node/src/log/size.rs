@@ -63,6 +63,12 @@ impl LogSize {
         sizes.total() - sizes.bytes_until(index)
     }
 
+    /// The bytes after one index, up to another.
+    pub(crate) fn bytes_between(&self, after: Option<u64>, last: Option<u64>) -> u64 {
+        let sizes = self.sizes.lock();
+        sizes.bytes_until(last).saturating_sub(sizes.bytes_until(after))
+    }
+
     /// The highest index up to which the log can be purged so that at least `bytes` remain between it and `below`.
     pub(crate) fn purgeable(&self, below: Option<u64>, bytes: u64) -> Option<u64> {
         let sizes = self.sizes.lock();

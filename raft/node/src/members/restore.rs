@@ -6,18 +6,22 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use raft_log::{Identity, StateStore};
+use raft_state::event::CHANGE_OVERHEAD_BYTES;
 use raft_state::object_history::HistoryDelta;
 use raft_state::store::Member;
 use raft_state::{
-    ClusterMetadataChange, Keyring, Lease, Lineage, LineageRecord, MetadataRecord, RevisionKey, Revocation, Scalars,
-    State, StateDelta, VersionRecord,
+    ClusterMetadataChange, Entry, Keyring, Lease, Lineage, LineageRecord, MetadataRecord, Payload, RevisionKey,
+    Revocation, Scalars, StateDelta, VersionRecord,
 };
 
 use crate::state::applied::encode_applied;
 use crate::types::{Address, Membership, StoredMembership, log_id};
 
-/// How many versions are written at a time.
-const BATCH: usize = 1000;
+/// How many changes of the history are written at a time. Each may hold a large object.
+const BATCH_CHANGES: usize = 16;
+
+/// Versions are written in batches of this size, a fraction of a memtable.
+const BATCH_BYTES: usize = 1 << 20;
 
 /// The state that the new cluster begins with.
 #[derive(Clone, Debug, Default)]
@@ -77,7 +81,7 @@ pub fn restore(
     if folder.exists() {
         return Err(RestoreError::Exists(folder.to_owned()));
     }
-    let hash = hash(keyring.clone(), restored)?;
+    let hash = hash(&*keyring, restored)?;
     let birth = birth(hash, members);
     let membership = membership(members, birth)?;
     let partial = folder.with_extension("restoring");
@@ -130,11 +134,19 @@ fn write(
     let applied = encode_applied(&first, &StoredMembership::new(Some(first), membership));
     let scalars = Scalars { hash, ..restored.scalars };
     let (storage, ..) = StateStore::open(&root.join("state"), keyring).map_err(disk)?;
-    for versions in restored.versions.chunks(BATCH) {
-        let delta = StateDelta { records: versions.to_vec(), scalars, ..StateDelta::default() };
-        storage.write(&delta, &applied).map_err(disk)?;
+    let mut batch = StateDelta { scalars, ..StateDelta::default() };
+    let mut bytes = 0;
+    for (at, record) in &restored.versions {
+        bytes += CHANGE_OVERHEAD_BYTES + record.key.len() + record.payload.as_ref().map_or(0, Payload::len);
+        batch.records.push((*at, record.clone()));
+        if bytes >= BATCH_BYTES {
+            storage.write(&batch, &applied).map_err(disk)?;
+            batch.records.clear();
+            bytes = 0;
+        }
     }
-    for changes in restored.history.changes.chunks(BATCH) {
+    storage.write(&batch, &applied).map_err(disk)?;
+    for changes in restored.history.changes.chunks(BATCH_CHANGES) {
         let history = HistoryDelta::restored(changes);
         storage.write(&StateDelta { history, scalars, ..StateDelta::default() }, &applied).map_err(disk)?;
     }
@@ -151,16 +163,20 @@ fn write(
 }
 
 /// The hash over the restored state. Computing it also shows that every value can be decrypted.
-fn hash(keyring: Arc<dyn Keyring>, restored: &RestoredState) -> Result<u128, RestoreError> {
-    let mut state = State::new(keyring);
-    for (place, record) in &restored.versions {
-        let key = || String::from_utf8_lossy(&record.key).into_owned();
-        state.load_record(*place, record).map_err(|_| RestoreError::Unsealable { key: key() })?;
+fn hash(keyring: &dyn Keyring, restored: &RestoredState) -> Result<u128, RestoreError> {
+    let leases: BTreeMap<i64, Lease> = restored.leases.iter().copied().collect();
+    let mut hash = leases.iter().map(|(id, lease)| lease.digest(*id)).fold(0, u128::wrapping_add);
+    // As at a start, the last version of a key counts.
+    let mut seen = BTreeSet::new();
+    for (at, record) in restored.versions.iter().rev() {
+        let is_last = seen.insert(&record.key);
+        if record.payload.is_some() {
+            let unsealable = || RestoreError::Unsealable { key: String::from_utf8_lossy(&record.key).into_owned() };
+            let entry = Entry::from_record(*at, record, keyring).ok_or_else(unsealable)?;
+            hash = hash.wrapping_add(if is_last { entry.digest } else { 0 });
+        }
     }
-    for (id, lease) in &restored.leases {
-        state.load_lease(*id, *lease);
-    }
-    Ok(state.snapshot().hash())
+    Ok(hash)
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {

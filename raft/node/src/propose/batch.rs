@@ -96,7 +96,7 @@ pub(crate) async fn run(
     levels: Arc<FeatureLevels>,
     manager: Arc<ManagerWindow>,
 ) {
-    let Context { raft, config, metrics, peers, .. } = { context };
+    let Context { raft, config, metrics, peers, mut backlog, .. } = { context };
     let batch_bytes = config.limits.batch_bytes;
     let write_lease = config.timing.write_lease();
     let window = Window::new(ENTRIES_IN_FLIGHT, batch_bytes);
@@ -107,6 +107,7 @@ pub(crate) async fn run(
         let first = if left_over.is_some() { left_over.take() } else { queue.recv().await };
         let Some(first) = first else { return };
         let Some(mut slot) = window.reserve().await else { return };
+        backlog.wait_for_room().await;
         // openraft refuses writes until a quorum has answered, and followers would send theirs again and again.
         if awaits_quorum(&progress.borrow_watched(), write_lease) {
             drop(progress.wait_until(|now| !awaits_quorum(now, write_lease)).await);

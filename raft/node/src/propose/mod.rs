@@ -15,6 +15,7 @@ use crate::propose::router::{ProposalQueue, Router};
 use crate::state::pending_proposals::PendingProposals;
 
 pub(crate) mod batch;
+pub(crate) mod byte_window;
 pub(crate) mod forwarder;
 pub(crate) mod key_check;
 mod lineage;

@@ -11,19 +11,24 @@ use futures::stream::{self, BoxStream, StreamExt};
 use http_body_util::BodyExt;
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::{Request, Status, Streaming};
 
 use crate::context::Context;
 use crate::environment::PeerRequest;
+use crate::log::entry::entry_size;
 use crate::maintenance::disk_space::{DiskSpace, FreeSpace};
 use crate::peer::convert;
 use crate::peer::headers::MessageHeaders;
 use crate::raft::raft_stopped;
 use crate::timeouts::micros;
 use crate::types::{LeaderId, TypeConfig};
+
+/// The entries of a stream that wait for this member's disk. It is more than the leader has uncommitted, so only a member that
+/// catches up reaches it.
+const UNSYNCED_BYTES_MAX: usize = 4 << 20;
 
 /// Answers to append requests.
 pub(crate) type AppendStream = BoxStream<'static, Result<pb::AppendResponse, Status>>;
@@ -60,6 +65,7 @@ struct AppendRequests {
     headers: MessageHeaders,
     messages: Streaming<pb::AppendRequest>,
     has_ended: bool,
+    unsynced_bytes: Arc<Semaphore>,
     shared: Arc<Mutex<Shared>>,
 }
 
@@ -69,10 +75,15 @@ struct Shared {
     peer: u64,
     leader: Option<LeaderId>,
     is_heartbeat: bool,
-    /// For each request with which Raft is not done, whether it needs no answer.
-    needs_no_answer: VecDeque<bool>,
+    /// The requests with which Raft is not done.
+    pending: VecDeque<PendingAppend>,
     /// Why the requests ended.
     failure: Option<Status>,
+}
+
+struct PendingAppend {
+    needs_no_answer: bool,
+    _unsynced_bytes: Option<OwnedSemaphorePermit>,
 }
 
 /// Answers the requests of a stream, in their order.
@@ -94,6 +105,7 @@ pub(crate) fn answers(context: AppendContext, request: Request<Streaming<pb::App
         headers: context.member.peers.headers.of_call(&request),
         messages: request.into_inner(),
         has_ended: false,
+        unsynced_bytes: Arc::new(Semaphore::new(UNSYNCED_BYTES_MAX)),
         shared: shared.clone(),
     };
     let requests = stream::unfold(requests, |mut requests| async move { Some((requests.next().await?, requests)) });
@@ -102,7 +114,7 @@ pub(crate) fn answers(context: AppendContext, request: Request<Streaming<pb::App
     let mut skipped = 0;
     let answers = context.member.raft.clone().stream_append(requests).filter_map(move |result| {
         let mut shared = shared.lock();
-        let needs_no_answer = shared.needs_no_answer.pop_front() == Some(true);
+        let needs_no_answer = shared.pending.pop_front().is_some_and(|request| request.needs_no_answer);
         ready(match result {
             Ok(Ok(_)) if needs_no_answer => {
                 skipped += 1;
@@ -141,8 +153,18 @@ impl AppendRequests {
             self.has_ended = true;
             return None;
         };
+        let needs_no_answer = message.as_ref().is_ok_and(|message| message.needs_no_answer);
         let request = message.and_then(|message| self.accept(message));
-        request.map_err(|status| self.shared.lock().failure = Some(status)).ok()
+        let request = request.map_err(|status| self.shared.lock().failure = Some(status)).ok()?;
+
+        let mut permit = None;
+        if !request.entries.is_empty() {
+            let bytes = request.entries.iter().map(entry_size).sum::<usize>().min(UNSYNCED_BYTES_MAX);
+            permit = self.unsynced_bytes.clone().acquire_many_owned(bytes as u32).await.ok();
+            self.context.member.backlog.wait_for_room().await;
+        }
+        self.shared.lock().pending.push_back(PendingAppend { needs_no_answer, _unsynced_bytes: permit });
+        Some(request)
     }
 
     fn accept(&self, message: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
@@ -157,7 +179,6 @@ impl AppendRequests {
         shared.peer = peer;
         shared.leader = Some(leader);
         shared.is_heartbeat = message.heartbeat;
-        shared.needs_no_answer.push_back(message.needs_no_answer);
         peers.timeouts.record_silence(leader_contact.record(leader));
         if !message.lacks_quorum {
             *leader_contact.last_with_quorum.lock() = Some(Instant::now());

@@ -26,6 +26,8 @@ pub(crate) struct AppliedState {
     pub(crate) feature_level: Option<u32>,
     /// The stored memory of the smallest voter.
     pub(crate) voter_memory_bytes: Option<u64>,
+    /// The memory of which buffers take their shares.
+    pub(crate) buffer_memory_bytes: usize,
     /// The hash over the whole state.
     pub(crate) hash: u128,
 }

@@ -15,8 +15,8 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use raft_log::{StateStore, codec};
 use raft_state::{
-    Action, ClusterSetting, Command, CommandId, Event, Keyring, Outcome, Refusal, Revision, SequencedCommand, State,
-    WatchCache,
+    Action, ApplyResult, ClusterSetting, Command, CommandId, Event, Keyring, Outcome, Refusal, Revision,
+    SequencedCommand, State, WatchCache,
 };
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
@@ -46,6 +46,12 @@ const LOOK_AFTER: Duration = Duration::from_millis(2);
 /// While more is committed, so many jobs may be queued: on a busy machine, a thread that sleeps after each would wait for a processor
 /// each time. For so long openraft's applied index is ahead of the state, but never at the commit index or at a change of members.
 const JOBS_AHEAD: usize = 8;
+
+/// Entries are published together until their events have this size. Compressed entries can be 255 times smaller.
+const UNPUBLISHED_BYTES_MAX: usize = 4 << 20;
+
+/// The outcomes of proposals, each with the id of its first command.
+type Completed = Vec<(CommandId, Vec<Outcome>)>;
 
 struct Job {
     task: Task,
@@ -218,11 +224,26 @@ impl Applier {
         self.metrics.applied_entries.fetch_add(run.len() as u64, Ordering::Relaxed);
         let mut done = Vec::with_capacity(run.len());
         let mut events = Vec::new();
-        for entry in run {
-            done.extend(self.apply_entry(entry, &mut events)?);
+        let mut bytes = 0;
+        let mut run = run.into_iter().peekable();
+        while let Some(entry) = run.next() {
+            let mut applied = self.apply_entry(entry, &mut done)?;
+            bytes += applied.events.iter().map(Event::size_bytes).sum::<usize>();
+            // As seldom as memory allows: after each snapshot that readers hold, the next writes copy the parts of the maps
+            // that they change.
+            if run.peek().is_some() && bytes < UNPUBLISHED_BYTES_MAX && applied.delta.bulk_deletions.is_empty() {
+                events.append(&mut applied.events);
+            } else {
+                self.publish(events.drain(..).chain(applied.take_events()), std::mem::take(&mut done));
+                bytes = 0;
+            }
         }
-        // Once for all entries: after each snapshot that readers hold, the next writes copy the parts of the maps that
-        // they change.
+        self.metrics.apply_us.record_elapsed(started);
+        Ok(())
+    }
+
+    /// Shows the applied entries to readers, watchers and their proposers.
+    fn publish(&mut self, events: impl Iterator<Item = Event>, done: Completed) {
         let (before, after) = (self.watch_cache.snapshot(), self.state.snapshot());
         assert!(before.revision() <= after.revision(), "the revision falls");
         let has_same_leases = before.has_same_leases(&after);
@@ -240,12 +261,10 @@ impl Applier {
         for (id, outcomes) in done {
             self.pending.complete_applied(id, || outcomes);
         }
-        self.metrics.apply_us.record_elapsed(started);
-        Ok(())
     }
 
-    /// Applies an entry. Returns the outcomes of its proposals, each with the id of its first command.
-    fn apply_entry(&mut self, entry: Entry, events: &mut Vec<Event>) -> io::Result<Vec<(CommandId, Vec<Outcome>)>> {
+    /// Applies and writes an entry, and moves the outcomes of this member's proposals to `done`.
+    fn apply_entry(&mut self, entry: Entry, done: &mut Completed) -> io::Result<ApplyResult> {
         let next = self.position.borrow().last_log_id.map_or(0, |last| last.index + 1);
         assert_eq!(entry.log_id.index, next, "entries are applied once each, in their order");
         let mut proposals = Vec::new();
@@ -271,7 +290,8 @@ impl Applier {
         if let Some((through, time_ms)) = self.expired.lock().take() {
             self.state.expire_history(through, time_ms);
         }
-        let mut applied = self.state.apply(&commands);
+        let boot = self.pending.boot_id();
+        let mut applied = self.state.apply_for(&commands, |id| id.boot == boot);
         self.check_decrypted(&commands, &applied.outcomes)?;
         if let Some(membership) = &membership {
             let ids = |m: &StoredMembership| m.membership().nodes().map(|(id, _)| *id).collect::<Vec<_>>();
@@ -299,9 +319,10 @@ impl Applier {
         }
         self.hash_history.push(entry.log_id.index, self.hash());
         self.report(&entry.log_id, Some((&commands, &applied)));
-        events.extend(applied.events);
-        let mut outcomes = applied.outcomes.into_iter();
-        Ok(ids.into_iter().map(|(id, count)| (id, outcomes.by_ref().take(count).collect())).collect())
+        let mut outcomes = std::mem::take(&mut applied.outcomes).into_iter();
+        let proposals = ids.into_iter().map(|(id, count)| (id, outcomes.by_ref().take(count).collect()));
+        done.extend(proposals.filter(|(id, _)| id.boot == boot));
+        Ok(applied)
     }
 
     /// Fails if a write was refused because this member lacks its key. Members with the key have applied it, so this member must
@@ -378,7 +399,7 @@ impl Applier {
         }
     }
 
-    fn report(&self, id: &LogId, entry: Option<(&[SequencedCommand], &raft_state::ApplyResult)>) {
+    fn report(&self, id: &LogId, entry: Option<(&[SequencedCommand], &ApplyResult)>) {
         if let Some(environment) = &self.environment {
             let leader = (id.leader_id.term, id.leader_id.node_id);
             environment.applied(AppliedEntry { index: id.index + 1, leader, entry, after: &self.state.snapshot() });
@@ -400,7 +421,17 @@ impl Applier {
         let size_bytes = self.state.size_bytes();
         let feature_level = snapshot.cluster_metadata().setting(ClusterSetting::FeatureLevel);
         let voter_memory_bytes = snapshot.cluster_metadata().setting(ClusterSetting::VoterMemory);
-        let applied = AppliedState { index, revision, epoch, size_bytes, feature_level, voter_memory_bytes, hash };
+        let buffer_memory_bytes = snapshot.cluster_metadata().buffer_memory_bytes();
+        let applied = AppliedState {
+            index,
+            revision,
+            epoch,
+            size_bytes,
+            feature_level,
+            voter_memory_bytes,
+            buffer_memory_bytes,
+            hash,
+        };
         self.applied.send_replace(applied);
     }
 }

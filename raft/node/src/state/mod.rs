@@ -1,6 +1,7 @@
 //! The replicated state of this member: applied from the log, read, hashed, and copied as snapshots.
 
 pub(crate) mod applied;
+pub(crate) mod apply_backlog;
 pub(crate) mod checkpoint;
 pub(crate) mod hash_history;
 mod history_pruner;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
-use raft_state::history::{History, StoredChange, StoredVersion};
+use raft_state::history::{ChangePage, History, StoredVersion};
 use raft_state::object_history::HistoryTable;
 use raft_state::store::{BoxFuture, Cursor, PastRead, PastState, ReadError, WatchError};
 use raft_state::{Keyring, Revision, RevisionKey, Snapshot, WatchCache};
@@ -33,12 +33,12 @@ impl History for ClosableHistory {
         Box::pin(async move { storage?.versions_at(later, revision).await })
     }
 
-    fn after(&self, after: Revision, max: usize) -> BoxFuture<'_, Vec<StoredChange>> {
+    fn page(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, ChangePage> {
         let storage = self.0.read().clone();
         Box::pin(async move {
             match storage {
-                Some(storage) => storage.after(after, max).await,
-                None => Vec::new(),
+                Some(storage) => storage.page(first, max).await,
+                None => ChangePage::default(),
             }
         })
     }
@@ -51,8 +51,9 @@ impl StateReader {
         storage: Arc<dyn StateStorage>,
         keyring: Arc<dyn Keyring>,
     ) -> (Arc<Self>, Arc<WatchCache>) {
-        let history = Arc::new(ClosableHistory(RwLock::new(Some(storage))));
+        let history = Arc::new(ClosableHistory(RwLock::new(Some(storage.clone()))));
         let watch_cache = WatchCache::new(snapshot, history.clone(), keyring);
+        storage.share_entries_with(Arc::downgrade(&watch_cache));
         let (expired, lease_changes) = Default::default();
         (Arc::new(Self { watch_cache: watch_cache.clone(), history, expired, lease_changes }), watch_cache)
     }

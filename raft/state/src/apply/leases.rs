@@ -1,7 +1,5 @@
 //! Applying lease commands: grant, revoke, expire.
 
-use bytes::Bytes;
-
 use crate::{Lease, Outcome, Refusal, State};
 
 use super::{ApplyResult, Change};
@@ -43,16 +41,12 @@ impl State {
 
     /// Ends a lease and deletes its keys, all at one revision.
     fn end_lease(&mut self, id: i64, applied: &mut ApplyResult) -> Outcome {
-        let keys: Vec<Bytes> = self.live.attached(id).cloned().collect();
+        let entries: Vec<_> = self.live.attached(id).filter_map(|key| self.live.get(key).cloned()).collect();
+        let deleted = entries.len() as u64;
         let mut change = Change::at(self.live.scalars.revision + 1);
-        for key in &keys {
-            if let Some(entry) = self.live.get(key).cloned() {
-                self.delete(&mut change, entry);
-            }
-        }
+        self.delete_all(&mut change, entries);
         self.live.set_lease(id, None);
         applied.delta.leases.push((id, None));
-        let deleted = change.records.len() as u64;
         Outcome::LeaseEnded { revision: self.commit(change, applied), deleted }
     }
 }

@@ -2,17 +2,38 @@
 
 use planted_bugs::planted;
 
-use crate::txn::{Delete, Op, OpResponse, OpResponses, Put, RangeRead, Txn, TxnResult};
+use crate::txn::{Delete, Op, OpResponse, OpResponses, Put, RangeRead, RangeResult, Txn, TxnResult};
 use crate::{Outcome, Payload, Refusal, State};
 
 use super::{ApplyResult, Change};
 
+/// The ranges of one log entry may return one key for so many bytes of memory. Their pointers take a thirty-second of it, and a
+/// response with more keys could not be built.
+const MEMORY_PER_RESULT_BYTES: usize = 256;
+
+/// A range with so few keys takes about as much memory as its operation, and does not count.
+const FREE_RESULTS: usize = 16;
+
+/// Limits the responses of one log entry. They are not replicated, so members may differ in this.
+#[derive(Default)]
+pub(super) struct ResponseBudget {
+    /// The current command gets no responses: nobody awaits them on this member, or they are too large.
+    pub(super) is_skipping: bool,
+    /// The number of keys that ranges have returned.
+    results: usize,
+}
+
 impl State {
     pub(super) fn txn(&mut self, txn: &Txn, applied: &mut ApplyResult) -> Result<Outcome, Refusal> {
         let mut change = Change::at(self.live.scalars.revision + 1);
+        let results_before = self.responses.results;
         match self.run_txn(txn, &mut change) {
             Ok(TxnResult { succeeded, responses }) => {
                 let revision = self.commit(change, applied);
+                if self.responses.is_skipping {
+                    self.responses.results = results_before;
+                    return Ok(Outcome::Txn { revision, succeeded, responses: OpResponses(None) });
+                }
                 Ok(Outcome::Txn { revision, succeeded, responses: OpResponses(Some(responses.into())) })
             }
             Err(refusal) => {
@@ -55,14 +76,27 @@ impl State {
         Ok(TxnResult { succeeded: choice.succeeded, responses })
     }
 
-    fn apply_range(&self, read: &RangeRead) -> Result<OpResponse, Refusal> {
+    fn apply_range(&mut self, read: &RangeRead) -> Result<OpResponse, Refusal> {
         let (current, floor) = (self.live.scalars.revision, self.live.scalars.compacted);
         match read.revision {
             Some(requested) if requested > current => Err(Refusal::FutureRevision { requested, current }),
             Some(requested) if requested < floor => Err(Refusal::CompactedRevision { requested, floor }),
             Some(_) => Ok(OpResponse::PastRange(read.clone())),
-            None => Ok(OpResponse::Range(read.read(&self.live))),
+            None => Ok(OpResponse::Range(self.read_within_budget(read))),
         }
+    }
+
+    fn read_within_budget(&mut self, read: &RangeRead) -> RangeResult {
+        if self.responses.is_skipping {
+            return RangeResult::default();
+        }
+        let found = read.read(&self.live);
+        if found.entries.len() > FREE_RESULTS {
+            self.responses.results += found.entries.len();
+            let results_max = self.live.cluster_metadata.buffer_memory_bytes() / MEMORY_PER_RESULT_BYTES;
+            self.responses.is_skipping = self.responses.results > results_max;
+        }
+        found
     }
 
     fn apply_put(&mut self, put: &Put, change: &mut Change) -> Result<OpResponse, Refusal> {
@@ -92,11 +126,10 @@ impl State {
         if entries.iter().any(|entry| entry.mod_revision == change.revision) {
             return Err(Refusal::DuplicateKey);
         }
-        for entry in &entries {
-            self.delete(change, entry.clone());
-        }
         let deleted = entries.len() as u64;
-        Ok(OpResponse::Delete(deleted, if delete.want_previous { entries } else { Vec::new() }))
+        let previous = if delete.want_previous && !self.responses.is_skipping { entries.clone() } else { Vec::new() };
+        self.delete_all(change, entries);
+        Ok(OpResponse::Delete(deleted, previous))
     }
 }
 
@@ -108,7 +141,8 @@ struct BranchChoice {
 
 /// One revision changes a key once.
 fn check_not_written(change: &Change, key: &[u8]) -> Result<(), Refusal> {
-    match change.records.iter().any(|(_, record)| record.key == key) {
+    let is_deleted = change.bulk_deletions.iter().any(|bulk| bulk.contains(key));
+    match is_deleted || change.records.iter().any(|(_, record)| record.key == key) {
         true => Err(Refusal::DuplicateKey),
         false => Ok(()),
     }

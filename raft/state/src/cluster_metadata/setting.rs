@@ -51,6 +51,15 @@ impl MetadataRecord for SettingRecord {
 }
 
 impl ClusterMetadata {
+    /// The memory of the smallest voter, of which a member's buffers take fixed shares. No replicated result may depend on it.
+    pub fn buffer_memory_bytes(&self) -> usize {
+        /// Until a leader has stored the setting: a small machine.
+        const DEFAULT_BYTES: usize = 1 << 30;
+        /// The smallest master that is supported.
+        const BYTES_MIN: usize = 256 << 20;
+        self.setting(ClusterSetting::VoterMemory).unwrap_or(DEFAULT_BYTES).max(BYTES_MIN)
+    }
+
     /// The value of a setting; `None` until a leader has stored one.
     pub fn setting<T: TryFrom<u64>>(&self, setting: ClusterSetting) -> Option<T> {
         self.record_by_key::<SettingRecord>(setting.name())?.value.try_into().ok()

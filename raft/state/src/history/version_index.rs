@@ -3,6 +3,8 @@
 //! Each stored version names the one that it superseded. A read follows that chain back from the nearest later version that it
 //! knows: one in this index, or the live one. The index has every deletion, because no live version leads to a deleted key, and
 //! enough updates to keep the walk short. It is built when the state is loaded, and is neither stored nor hashed.
+//!
+//! A full index drops its older versions. A read at such a revision scans the stored changes that the index lacks.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -16,6 +18,12 @@ const STRIDE: u64 = 16;
 const LARGE_BYTES: usize = 32 << 10;
 /// The number of keys that a reader or the pruning visits while it holds the lock, which apply needs too.
 const KEYS_PER_LOCK: usize = 1024;
+/// The index takes one part in this many of a master's memory: 170,000 deleted keys for each GiB.
+const MEMORY_SHARE: usize = 32;
+/// What a key takes beside its bytes: two allocations, and a place in a half-empty node.
+const KEY_BYTES: usize = 128;
+/// What a version takes, with the spare capacity of its vector.
+const VERSION_BYTES: usize = 32;
 
 /// An indexed update or deletion.
 #[derive(Clone, Copy, Debug)]
@@ -34,11 +42,47 @@ pub(crate) struct VersionIndex(Arc<Mutex<Versions>>);
 struct Versions {
     /// In ascending order for each key.
     by_key: BTreeMap<Arc<[u8]>, Vec<IndexedVersion>>,
-    /// Versions up to this revision may have been pruned.
+    /// The compaction floor.
     floor: Revision,
-    /// The key at which the pruning continues, and the floor at which that pass began.
+    /// Versions up to this revision may have been pruned. It is above the floor when the index has been full.
+    dropped: Revision,
+    bytes: usize,
+    /// `None` until the cluster's metadata is known.
+    bytes_max: Option<usize>,
+    /// The key at which the pruning continues, and the value of `dropped` at which that pass began.
     pruning: Option<Arc<[u8]>>,
     pruning_floor: Revision,
+}
+
+impl Versions {
+    /// Returns whether keys are left to visit.
+    fn prune_some(&mut self) -> bool {
+        if self.pruning.is_none() && self.pruning_floor < self.dropped {
+            self.pruning = Some(Arc::default());
+            self.pruning_floor = self.dropped;
+        }
+        let Some(first) = self.pruning.take() else { return false };
+
+        let mut emptied = Vec::new();
+        let mut keys = self.by_key.range_mut(first..);
+        for (key, versions) in keys.by_ref().take(KEYS_PER_LOCK) {
+            let old = versions.partition_point(|version| version.at.revision <= self.dropped);
+            if old > 0 {
+                *versions = versions.split_off(old);
+                self.bytes -= old * VERSION_BYTES;
+            }
+            if versions.is_empty() {
+                emptied.push(key.clone());
+            }
+        }
+        self.pruning = keys.next().map(|(key, _)| key.clone());
+
+        for key in emptied {
+            self.by_key.remove(&key);
+            self.bytes -= key.len() + KEY_BYTES;
+        }
+        self.pruning.is_some() || self.pruning_floor < self.dropped
+    }
 }
 
 /// Whether a put with this version number and size is indexed.
@@ -53,7 +97,30 @@ impl VersionIndex {
 
     /// Adds a version that is newer than all others of its key.
     pub(crate) fn insert(&self, key: &[u8], version: IndexedVersion) {
-        self.lock().by_key.entry(key.into()).or_insert_with(|| Vec::with_capacity(1)).push(version);
+        let index = &mut *self.lock();
+        let revision = version.at.revision;
+        if revision > index.dropped {
+            let versions = index.by_key.entry(key.into()).or_insert_with(|| Vec::with_capacity(1));
+            index.bytes += VERSION_BYTES + if versions.is_empty() { key.len() + KEY_BYTES } else { 0 };
+            versions.push(version);
+        }
+
+        if index.bytes_max.is_some_and(|max| index.bytes > max) {
+            if index.pruning.is_none() {
+                index.dropped += revision.saturating_sub(index.dropped).div_ceil(2);
+            }
+            index.prune_some();
+        }
+    }
+
+    /// Limits the index to its share of a master's memory.
+    pub(crate) fn set_memory(&self, memory_bytes: usize) {
+        self.lock().bytes_max = Some(memory_bytes / MEMORY_SHARE);
+    }
+
+    /// The revision up to which the index may lack versions. It never falls.
+    pub(crate) fn dropped(&self) -> Revision {
+        self.lock().dropped
     }
 
     /// Adds a new record if it is one of those that are indexed.
@@ -67,24 +134,8 @@ impl VersionIndex {
     pub(crate) fn prune_some(&self, floor: Revision) -> bool {
         let index = &mut *self.lock();
         index.floor = floor;
-        if index.pruning.is_none() && index.pruning_floor < floor {
-            index.pruning = Some(Arc::default());
-            index.pruning_floor = floor;
-        }
-        let Some(first) = index.pruning.take() else { return false };
-        let mut emptied = Vec::new();
-        let mut keys = index.by_key.range_mut(first..);
-        for (key, versions) in keys.by_ref().take(KEYS_PER_LOCK) {
-            *versions = versions.split_off(versions.partition_point(|version| version.at.revision <= floor));
-            if versions.is_empty() {
-                emptied.push(key.clone());
-            }
-        }
-        index.pruning = keys.next().map(|(key, _)| key.clone());
-        for key in emptied {
-            index.by_key.remove(&key);
-        }
-        index.pruning.is_some()
+        index.dropped = index.dropped.max(floor);
+        index.prune_some()
     }
 
     /// For each key of a range that existed at `revision`, its first indexed version after that revision and up to `latest`, in key

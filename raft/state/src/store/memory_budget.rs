@@ -23,6 +23,33 @@ const STATUS_GROWTH_BYTES: usize = 8 << 10;
 /// Changes of status grow an object up to this size, so that repeating them cannot fill the memory.
 const STATUS_OBJECT_BYTES_MAX: usize = 64 << 10;
 
+const LEASES: &str = "/registry/coordination.k8s.io/leases/";
+
+/// A Lease with a long holder's name and two field managers. Up to this size any client can renew or take one.
+const LEASE_BYTES_MAX: usize = 2 << 10;
+
+/// What an administrator creates to stop a writer.
+const POLICY_PREFIXES: [&str; 6] = [
+    "/registry/core/resourcequotas/",
+    "/registry/core/limitranges/",
+    "/registry/rbac.authorization.k8s.io/",
+    "/registry/admissionregistration.k8s.io/",
+    "/registry/flowcontrol.apiserver.k8s.io/",
+    "/registry/networking.k8s.io/networkpolicies/",
+];
+
+/// Why a write of an object may grow a full store. Other writes stop at half of the tenth above the budget, so that a tenant
+/// cannot use up the room for an administrator's remedies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exemption {
+    /// It marks the object as terminating, and changes nothing else.
+    Deletion,
+    /// A node reports a status.
+    Node,
+    /// Its user may do everything in the cluster.
+    Administrator,
+}
+
 /// The size of the store, and its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryUsage {
@@ -62,9 +89,14 @@ impl MemoryUsage {
     }
 
     /// Why these commands are refused, if they are. `state` is called only when the store is full.
-    pub fn check(self, commands: &[Command], state: impl FnOnce() -> Snapshot) -> Option<WriteRefusal> {
+    pub fn check(
+        self,
+        commands: &[Command],
+        exemption: Option<Exemption>,
+        state: impl FnOnce() -> Snapshot,
+    ) -> Option<WriteRefusal> {
         let state = self.is_full().then(state)?;
-        if commands.iter().all(|command| self.accepts(command, &state)) {
+        if commands.iter().all(|command| self.accepts(command, exemption, &state)) {
             return None;
         }
         let [used, budget] = [self.used_bytes, self.budget_bytes].map(|bytes| bytes as f64 / f64::from(1 << 20));
@@ -75,11 +107,11 @@ impl MemoryUsage {
         Some(WriteRefusal { reason: RefusalReason::NoSpace, message })
     }
 
-    fn accepts(self, command: &Command, state: &Snapshot) -> bool {
+    fn accepts(self, command: &Command, exemption: Option<Exemption>, state: &Snapshot) -> bool {
         match command.unattributed() {
             Command::EtcdTxn(txn) => self.accepts_txn(txn, state),
             Command::LeaseGrant { .. } | Command::LeaseGrantSigned { .. } => false,
-            other => other.object_writes().iter().all(|write| self.accepts_object(write, state)),
+            other => other.object_writes().iter().all(|write| self.accepts_object(write, exemption, state)),
         }
     }
 
@@ -93,28 +125,44 @@ impl MemoryUsage {
         })
     }
 
-    /// Any value may grow slightly, until the store is a tenth above its budget.
-    fn tolerated_growth(self) -> usize {
-        if self.used_bytes - self.budget_bytes < self.budget_bytes / 10 { SLIGHT_GROWTH_BYTES } else { 0 }
+    /// Whether the store is less than a twentieth above its budget.
+    fn has_room_for_clients(self) -> bool {
+        self.used_bytes - self.budget_bytes < self.budget_bytes / 20
     }
 
-    fn accepts_object(self, write: &ObjectCommand, state: &Snapshot) -> bool {
+    /// Whether the store is less than a tenth above its budget.
+    fn has_room_for_remedies(self) -> bool {
+        self.used_bytes - self.budget_bytes < self.budget_bytes / 10
+    }
+
+    fn tolerated_growth(self) -> usize {
+        if self.has_room_for_clients() { SLIGHT_GROWTH_BYTES } else { 0 }
+    }
+
+    fn accepts_object(self, write: &ObjectCommand, exemption: Option<Exemption>, state: &Snapshot) -> bool {
         let Action::Put(new) = &write.action else { return true };
-        let Some(old) = state.get(&write.key) else { return is_system_object(write) };
+        let is_remedy = exemption == Some(Exemption::Administrator) && self.has_room_for_remedies();
+        let Some(old) = state.get(&write.key) else {
+            let is_policy = has_prefix(&write.key, &POLICY_PREFIXES) && new.len() <= STATUS_OBJECT_BYTES_MAX;
+            return is_system_object(write) || (is_remedy && is_policy);
+        };
         let old_bytes = old.value_len() - old.spliced().map_or(0, |version| version.range().len());
         let growth = new.len().saturating_sub(old_bytes).max(derived_growth(old, new));
         // A create of an object that exists gets its usual answer.
         if growth <= self.tolerated_growth() || write.expect == Expect::Absent {
             return true;
         }
-        let was_terminating = is_terminating(&old.value());
-        let begins_deletion = match new {
-            Payload::Object { json, .. } => is_terminating(json) && !was_terminating,
-            // An encrypted object does not show whether it is being deleted.
-            _ => growth <= SLIGHT_GROWTH_BYTES,
-        };
-        let is_status = write.epoch.is_some() || is_reported_by_nodes(&write.key) || was_terminating;
-        growth <= STATUS_GROWTH_BYTES && (begins_deletion || (is_status && new.len() <= STATUS_OBJECT_BYTES_MAX))
+        if growth > STATUS_GROWTH_BYTES {
+            return false;
+        }
+        if is_remedy || exemption == Some(Exemption::Deletion) {
+            return true;
+        }
+
+        let may_report = exemption.is_some() || self.has_room_for_clients();
+        let has_status = has_prefix(&write.key, &["/registry/core/pods/", LEASES]) || is_terminating(&old.value());
+        let is_status = write.epoch.is_some() || is_heartbeat(&write.key, new) || (may_report && has_status);
+        is_status && new.len() <= STATUS_OBJECT_BYTES_MAX
     }
 }
 
@@ -122,8 +170,11 @@ fn is_terminating(json: &[u8]) -> bool {
     memchr::memmem::find(json, br#""deletionTimestamp":""#).is_some()
 }
 
-fn is_reported_by_nodes(key: &[u8]) -> bool {
-    let prefixes = ["/registry/core/nodes/", "/registry/core/pods/", "/registry/coordination.k8s.io/leases/"];
+fn is_heartbeat(key: &[u8], new: &Payload) -> bool {
+    has_prefix(key, &["/registry/core/nodes/"]) || (has_prefix(key, &[LEASES]) && new.len() <= LEASE_BYTES_MAX)
+}
+
+fn has_prefix(key: &[u8], prefixes: &[&str]) -> bool {
     prefixes.iter().any(|prefix| key.starts_with(prefix.as_bytes()))
 }
 
@@ -192,6 +243,36 @@ mod tests {
     }
 
     #[test]
+    fn clients_leave_room_for_an_administrators_remedies() {
+        use Exemption::{Administrator, Deletion, Node};
+        const POD: &str = "/registry/core/pods/n/a";
+        const LEASE: &str = "/registry/coordination.k8s.io/leases/n/a";
+        const QUOTA: &str = "/registry/core/resourcequotas/n/a";
+        let state = state_after(vec![object(MAP, 1000), object(POD, 1000), object(LEASE, 1000)]);
+        // Whether it is accepted at the budget, a twentieth above it, and a tenth above it.
+        for (key, bytes, exemption, expected) in [
+            (MAP, 1100, None, [true, false, false]),
+            (MAP, 2000, Some(Node), [false; 3]),
+            (MAP, 2000, Some(Administrator), [true, true, false]),
+            (MAP, 20_000, Some(Administrator), [false; 3]),
+            (MAP, 1200, Some(Deletion), [true; 3]),
+            (POD, 3000, None, [true, false, false]),
+            (POD, 3000, Some(Node), [true; 3]),
+            (LEASE, 1500, None, [true; 3]),
+            (LEASE, 3000, None, [true, false, false]),
+            (QUOTA, 500, None, [false; 3]),
+            (QUOTA, 500, Some(Administrator), [true, true, false]),
+            ("/registry/core/configmaps/n/new", 0, Some(Administrator), [false; 3]),
+        ] {
+            let accepts = |used_bytes| {
+                let usage = MemoryUsage { used_bytes, budget_bytes: 1000 };
+                usage.check(&[object(key, bytes)], exemption, || state.snapshot()).is_none()
+            };
+            assert_eq!([1000, 1050, 1100].map(accepts), expected, "{key} {bytes} {exemption:?}");
+        }
+    }
+
+    #[test]
     fn full_store_refuses_growth_and_accepts_the_rest() {
         let state = state_after(vec![object(MAP, 100_000), object(NODE, 60_000), put("k", 10)]);
         let by_manager = |key| Command::Object(ObjectCommand { epoch: Some(1), ..write(key, "", 0) });
@@ -212,7 +293,7 @@ mod tests {
             ("an object of the same size", object(MAP, 100_000), [true, true]),
             ("a larger object", object(MAP, 101_000), [false, false]),
             ("a deletion", delete(MAP), [true, true]),
-            ("a graceful deletion", terminating(100_200), [true, true]),
+            ("an update that looks like a deletion", terminating(100_200), [false, false]),
             ("data beside a deletion", terminating(200_000), [false, false]),
             ("a node's status", object(NODE, 62_000), [true, true]),
             ("an encrypted node's status", encrypted(NODE, 62_000), [true, true]),
@@ -225,7 +306,7 @@ mod tests {
         ] {
             let accepts = |used_bytes| {
                 let usage = MemoryUsage { used_bytes, budget_bytes: 1000 };
-                usage.check(std::slice::from_ref(&command), || state.snapshot()).is_none()
+                usage.check(std::slice::from_ref(&command), None, || state.snapshot()).is_none()
             };
             assert!(accepts(999), "{what}");
             assert_eq!([accepts(1000), accepts(5000)], expected, "{what}");

@@ -71,6 +71,7 @@ impl RangeRead {
             found.more = found.entries.len() > limit;
             found.entries.truncate(limit);
         }
+        found.entries.shrink_to_fit();
         found
     }
 }

@@ -13,6 +13,8 @@ use crate::{Event, Revision};
 
 /// The size of the ring of all keys, and of all resources' rings together. A watcher that is further behind reads the disk.
 const BYTES_MAX: usize = 16 << 20;
+/// Each of the two takes at most one part in this many of a master's memory, which matters below 1 GiB.
+const MEMORY_SHARE: usize = 64;
 /// The least that an event counts for, so that a ring has at most 16,384.
 const EVENT_BYTES_MIN: usize = 1 << 10;
 /// The number of events that stay however old they are: enough for watches that reconnect to an idle member.
@@ -20,8 +22,12 @@ const EVENTS_MIN: usize = 256;
 /// More resources than a cluster has. Clients of etcd's API can make any number.
 const RESOURCES_MAX: usize = 4096;
 
+/// The version that a put has written is either live, or the previous version of a later event. So it does not count twice.
 fn event_bytes(event: &Event) -> usize {
-    event.entry.value_len().max(EVENT_BYTES_MIN)
+    let written = event.entry.value_len();
+    let previous = event.previous.as_ref().map_or(0, |previous| previous.value_len());
+    let values = if event.deleted { written + previous } else { written.max(previous) };
+    (event.entry.key.len() + values).max(EVENT_BYTES_MIN)
 }
 
 /// The events above `floor` in ascending order, without gaps. Some events at the floor may be left.
@@ -54,6 +60,7 @@ pub(super) struct RecentEvents {
     all: Ring,
     resources: BTreeMap<Bytes, Ring>,
     resources_bytes: usize,
+    bytes_max: usize,
     /// Stands for the resources without a ring, and stays empty.
     quiet: Ring,
     newest_at_last_drop: Revision,
@@ -66,9 +73,15 @@ impl RecentEvents {
             all: Ring { floor, ..Ring::default() },
             resources: BTreeMap::new(),
             resources_bytes: 0,
+            bytes_max: BYTES_MAX,
             quiet: Ring { floor, ..Ring::default() },
             newest_at_last_drop: 0,
         }
+    }
+
+    /// Limits the rings to their share of a master's memory.
+    pub(super) fn set_memory(&mut self, memory_bytes: usize) {
+        self.bytes_max = (memory_bytes / MEMORY_SHARE).min(BYTES_MAX);
     }
 
     /// The revision of the last event.
@@ -94,12 +107,12 @@ impl RecentEvents {
                 self.resources.entry(Bytes::copy_from_slice(resource)).or_insert(new).push(event.clone());
             }
             self.resources_bytes += event_bytes(&event);
-            if self.resources_bytes > BYTES_MAX {
+            if self.resources_bytes > self.bytes_max {
                 self.halve_largest_rings();
             }
         }
         self.all.push(event);
-        self.all.pop_while(|ring, _| ring.bytes > BYTES_MAX);
+        self.all.pop_while(|ring, _| ring.bytes > self.bytes_max);
     }
 
     /// Frees at least an eighth, so that the rings are sorted rarely.
@@ -109,7 +122,8 @@ impl RecentEvents {
         for ring in rings {
             let half = ring.bytes / 2;
             self.resources_bytes -= ring.pop_while(|ring, _| ring.bytes > half);
-            if self.resources_bytes <= BYTES_MAX / 8 * 7 {
+            ring.events.shrink_to(ring.events.len() * 2);
+            if self.resources_bytes <= self.bytes_max / 8 * 7 {
                 break;
             }
         }

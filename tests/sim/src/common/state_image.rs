@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use raft_state::history::StoredChange;
+use raft_state::history::{ChangePage, StoredChange};
 use raft_state::{
     ClusterMetadataChange, Keyring, Lease, Outcome, Revision, RevisionKey, Scalars, State, StateDelta, VersionRecord,
 };
@@ -32,9 +32,7 @@ impl StateImage {
 
     /// Writes what one entry changed.
     pub fn write(&mut self, delta: &StateDelta) {
-        for (place, record) in &delta.records {
-            self.records.insert(*place, record.clone());
-        }
+        self.records.extend(delta.all_records());
         self.history.write(&delta.history, |place| self.records[&place].clone());
         for (id, lease) in &delta.leases {
             match lease {
@@ -107,11 +105,11 @@ impl StateImage {
         self.records.get(&at).cloned()
     }
 
-    /// Versions after a revision, for readers of old revisions.
-    pub fn page(&self, after: Revision, max: usize) -> Vec<StoredChange> {
+    /// Versions from a storage key on, for readers of old revisions.
+    pub fn page(&self, first: RevisionKey, max: usize) -> ChangePage {
         let mut page = Vec::new();
-        let mut last = after;
-        for (place, record) in self.records.range(RevisionKey { revision: after + 1, sub: 0 }..) {
+        let mut last = first.revision - 1;
+        for (place, record) in self.records.range(first..) {
             // A revision is read whole.
             if page.len() >= max && place.revision > last {
                 break;
@@ -120,7 +118,7 @@ impl StateImage {
             let previous = record.previous.and_then(|p| self.records.get(&p).cloned());
             page.push(StoredChange { at: *place, record: record.clone(), previous });
         }
-        page
+        ChangePage { changes: page, rest: None }
     }
 }
 

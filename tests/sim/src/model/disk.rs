@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use raft_state::history::{History, StoredChange, StoredVersion, walk_back};
+use raft_state::history::{ChangePage, History, StoredVersion, walk_back};
 use raft_state::object_history::{HistoryTable, Rows};
 use raft_state::store::BoxFuture;
 use raft_state::{Revision, RevisionKey};
@@ -41,11 +41,11 @@ impl History for StateFiles {
         })
     }
 
-    fn after(&self, after: Revision, max: usize) -> BoxFuture<'_, Vec<StoredChange>> {
+    fn page(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, ChangePage> {
         Box::pin(async move {
             // Apply and compaction go on while a page is read, and while it is returned.
             self.clock.sleep(200).await;
-            let page = self.with(|checkpoint| checkpoint.state.page(after, max.min(16)));
+            let page = self.with(|checkpoint| checkpoint.state.page(first, max.min(16)));
             self.clock.sleep(200).await;
             page
         })

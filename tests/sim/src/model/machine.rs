@@ -294,14 +294,14 @@ impl Process {
                 _ => &[],
             };
             let commands: Vec<_> = proposals.iter().flat_map(|p| p.commands.iter().cloned()).collect();
-            let applied = self.state.apply(&commands);
+            let mut applied = self.state.apply(&commands);
             self.applied = entry.id;
             self.files.with(|checkpoint| checkpoint.write(&applied.delta, entry.id, config));
             if let Some((_, to)) = applied.delta.compacted {
                 effects.compactions.push(to);
             }
             monitor.applied(self.id, entry.id, &commands, &applied, &self.state.snapshot());
-            self.watch_cache.publish(self.state.snapshot(), applied.events);
+            self.watch_cache.publish(self.state.snapshot(), applied.take_events());
             self.complete(&entry, applied.outcomes);
         }
     }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use planted_bugs::planted;
 use raft_log::{Error, LastApplied, OnUnreadable, VerifiedCheckpoint};
 use raft_node::environment::StateStorage;
-use raft_state::history::{History, StoredChange, StoredVersion, walk_back};
+use raft_state::history::{ChangePage, History, StoredVersion, walk_back};
 use raft_state::object_history::{HistoryTable, Rows};
 use raft_state::store::BoxFuture;
 use raft_state::{Keyring, Revision, RevisionKey, State, StateDelta};
@@ -131,11 +131,11 @@ impl History for StateFiles {
         })
     }
 
-    fn after(&self, after: Revision, max: usize) -> BoxFuture<'_, Vec<StoredChange>> {
+    fn page(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, ChangePage> {
         Box::pin(async move {
             // Apply and compaction go on while a page is read, and while it is returned.
             self.clock.sleep(200).await;
-            let page = lock(&self.written).image.page(after, max.min(16));
+            let page = lock(&self.written).image.page(first, max.min(16));
             self.clock.sleep(200).await;
             page
         })

@@ -1,7 +1,6 @@
 //! Converts transactions between gRPC messages and the state's types.
 
 use api_proto::v1;
-use raft_state::store::memory_budget::entry_bytes;
 use raft_state::txn::{Compare, Delete, Op, OpResponse, Operand, Put, RangeRead, Relation, TxnResult};
 use raft_state::{KeyRange, RangeEnd, Txn};
 use tonic::Status;
@@ -125,7 +124,7 @@ impl Responder {
         let ops = if succeeded { &txn.then } else { &txn.otherwise };
         let bytes = ops.iter().zip(responses).map(|pair| match pair {
             (Op::Range(read), OpResponse::Range(found)) => {
-                let all: usize = found.entries.iter().map(|entry| entry_bytes(entry) as usize).sum();
+                let all: usize = found.entries.iter().map(|entry| entry.size_bytes()).sum();
                 if read.limit == 0 { all.min(self.room) } else { all }
             }
             (Op::Txn(nested), OpResponse::Txn(result)) => self.bytes(nested, result.succeeded, &result.responses),
