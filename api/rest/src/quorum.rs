@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::{MaybeDone, maybe_done};
 use raft_state::object_history::HistoryTable;
-use raft_state::store::memory_budget::MemoryUsage;
+use raft_state::store::memory_budget::{Exemption, MemoryUsage};
 use raft_state::store::{
     BoxFuture, Cursor, DiskReadLimit, EventBatch, Interruption, LeaseTime, PastRead, PastState, ProposeError,
     ReadError, ReadLevel, Rejection, Store, StoreStatus, WatchError,
@@ -70,6 +70,8 @@ pub fn fail_fast(store: Arc<dyn Store>) -> Arc<dyn Store> {
     Arc::new(FailFastStore { status: store.status(), store })
 }
 
+type Proposal<'a> = BoxFuture<'a, Result<Vec<Outcome>, ProposeError>>;
+
 struct FailFastStore {
     store: Arc<dyn Store>,
     status: watch::Receiver<StoreStatus>,
@@ -87,16 +89,14 @@ impl FailFastStore {
             }
         }
     }
-}
 
-impl Store for FailFastStore {
-    fn propose(&self, commands: Vec<Command>, deadline: Instant) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
+    fn propose_with_quorum<'a>(&'a self, propose: impl FnOnce() -> Proposal<'a>) -> Proposal<'a> {
         // A member that refuses all writes has a more specific answer.
         if is_lost(&self.status.borrow()) && self.status.borrow().refusal.is_none() {
             let rejection = Rejection::Stopping(NO_QUORUM.to_owned());
             return Box::pin(std::future::ready(Err(ProposeError::NotApplied(rejection))));
         }
-        let proposed = self.store.propose(commands, deadline);
+        let proposed = propose();
         Box::pin(async move {
             tokio::select! {
                 biased;
@@ -104,6 +104,16 @@ impl Store for FailFastStore {
                 Some(()) = self.lost_for(WRITE_PATIENCE) => Err(ProposeError::OutcomeUnknown(Interruption::DeadlineExceeded)),
             }
         })
+    }
+}
+
+impl Store for FailFastStore {
+    fn propose(&self, commands: Vec<Command>, deadline: Instant) -> Proposal<'_> {
+        self.propose_with_quorum(|| self.store.propose(commands, deadline))
+    }
+
+    fn propose_exempt(&self, commands: Vec<Command>, exemption: Exemption, deadline: Instant) -> Proposal<'_> {
+        self.propose_with_quorum(|| self.store.propose_exempt(commands, exemption, deadline))
     }
 
     fn read(&self, level: ReadLevel, deadline: Instant) -> BoxFuture<'_, Result<Snapshot, ReadError>> {

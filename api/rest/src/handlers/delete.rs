@@ -19,7 +19,7 @@ use crate::request::{Context, Query, RequestBody};
 use crate::response::json as respond;
 use crate::storage::codec;
 use crate::storage::retry::{self, AnswerBasis};
-use crate::storage::write::{WriteError, metadata, propose, put};
+use crate::storage::write::{WriteError, metadata, propose, put_terminating};
 use crate::{Api, Status, custom, service_allocator};
 
 /// The deletion timestamp is at most this far ahead: the 292 years that a duration has in Kubernetes.
@@ -206,7 +206,7 @@ async fn remove_or_mark(
         if context.dry_run {
             return Ok((Deleted::Marked(encoded.at(revision)), AnswerBasis::Snapshot));
         }
-        let revision = put(api, context, name, Expect::At(revision), &encoded).await?;
+        let revision = put_terminating(api, context, name, Expect::At(revision), &encoded).await?;
         return Ok((Deleted::Marked(encoded.at(revision)), AnswerBasis::Committed));
     }
     let is_marked_first = !was_terminating && kind.is(&POD);
@@ -240,7 +240,7 @@ async fn write_mark(
     revision: Revision,
 ) -> Result<Option<Revision>, WriteError> {
     let Ok(encoded) = custom::encode(api, context, marked, None).await else { return Ok(None) };
-    match put(api, context, name, Expect::At(revision), &encoded).await {
+    match put_terminating(api, context, name, Expect::At(revision), &encoded).await {
         Ok(revision) => Ok(Some(revision)),
         Err(error @ WriteError::Refused(Refusal::NotFound | Refusal::Conflict { .. })) => Err(error),
         Err(WriteError::Final(status)) if status.write.is_some() => Err(WriteError::Final(status)),
