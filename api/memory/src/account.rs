@@ -121,11 +121,19 @@ impl Account {
             return reservation;
         }
         let (lane, share) = self.lane(stage as usize);
-        let mut turn = pin!(lane.add_in_turn(share, bytes));
-        while timeout(SEARCH_EVERY, &mut turn).await.is_err() {
-            self.pool().stalls.disconnect();
-        }
+        self.wait_for_readers(lane.add_in_turn(share, bytes)).await;
         Reservation { account: self.clone(), stage, lane: stage as usize, bytes }
+    }
+
+    /// Waits for something that unread responses can hold up, and disconnects stalled clients meanwhile.
+    pub async fn wait_for_readers<T>(&self, wanted: impl Future<Output = T>) -> T {
+        let mut wanted = pin!(wanted);
+        loop {
+            match timeout(SEARCH_EVERY, &mut wanted).await {
+                Ok(value) => return value,
+                Err(_) => self.pool().stalls.disconnect(),
+            }
+        }
     }
 }
 

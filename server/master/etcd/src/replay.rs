@@ -69,7 +69,7 @@ pub fn replay(state: &mut State, entries: &[Entry]) -> Result<Vec<Version>, Repl
             if matches!(applied.outcomes[..], [Outcome::Refused(Refusal::DuplicateKey)]) {
                 return Err(ReplayError::Entry(entry.index));
             }
-            versions.extend(applied.delta.records);
+            versions.extend(applied.delta.all_records());
         }
     }
     Ok(versions)

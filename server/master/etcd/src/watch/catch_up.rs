@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use api_proto::etcd::etcdserverpb as pb;
+use raft_state::Revision;
 use raft_state::store::{Cursor, Store, WatchError};
-use raft_state::{Event, Revision};
 
 use super::hub::WatchHub;
 use super::watcher::Watcher;
@@ -33,7 +33,7 @@ pub(super) async fn run(hub: Arc<WatchHub>, store: Arc<dyn Store>, watcher: Arc<
                 return;
             }
             // The hub is ahead, so there are events: this does not block.
-            match queue_next(&mut *cursor, &watcher).await {
+            match queue_next(&hub, &mut *cursor, &watcher).await {
                 Ok(progress) => {
                     position = progress;
                     guard.advance(position);
@@ -61,16 +61,36 @@ pub(super) async fn run(hub: Arc<WatchHub>, store: Arc<dyn Store>, watcher: Arc<
 }
 
 /// Reads the next events and sends those that match. Returns the revision that was reached.
-async fn queue_next(cursor: &mut dyn Cursor, watcher: &Arc<Watcher>) -> Result<Revision, WatchError> {
-    let batch = cursor.next(EVENTS_MAX).await?;
-    let concerned = |event: &Event| watcher.keys.contains(&event.entry.key) && watcher.wants(event);
-    let events: Vec<Arc<Event>> = batch.events.into_iter().filter(concerned).map(Arc::new).collect();
+///
+/// A revision whose events do not fit in memory counts as compacted, on which clients list again.
+async fn queue_next(hub: &WatchHub, cursor: &mut dyn Cursor, watcher: &Arc<Watcher>) -> Result<Revision, WatchError> {
+    let mut events = Vec::new();
+    let mut bytes = 0;
+    let mut collecting = None;
+    let progress = loop {
+        let batch = cursor.next(EVENTS_MAX).await?;
+        let partial = batch.partial_revision();
+        for event in batch.events {
+            if watcher.keys.contains(&event.entry.key) && watcher.wants(&event) {
+                bytes += event.size_bytes();
+                events.push(Arc::new(event));
+            }
+        }
+        let Some(revision) = partial else { break batch.progress };
+        if bytes > hub.revision_bytes_max() {
+            tracing::warn!(revision, "a watch is canceled as compacted: this revision's events do not fit in memory");
+            return Err(WatchError::Compacted { requested: revision, floor: revision + 1 });
+        }
+        if collecting.is_none() {
+            collecting = Some(hub.account.wait_for_readers(hub.collecting.lock()).await);
+        }
+    };
     if let Some(last) = events.last().map(Arc::downgrade) {
-        watcher.queue.events(watcher.clone(), batch.progress, events);
-        // The cursor's reservation covers the events only until its next batch.
+        watcher.queue.events(watcher.clone(), progress, events);
+        // The cursor's permit and the lock cover the events until they are sent.
         watcher.queue.wait_until(|| last.strong_count() == 0).await;
     }
-    Ok(batch.progress)
+    Ok(progress)
 }
 
 /// Registers a watch as unsynced, with its position, until it is dropped.

@@ -20,6 +20,9 @@ use crate::status::Status;
 /// The approximate number of events read at once.
 const EVENTS_MAX: usize = 1024;
 
+/// Clients get a revision in one piece. Its events may take one part in this many of a master's memory.
+const REVISION_MEMORY_SHARE: usize = 8;
+
 /// Follows the store's events and passes them to the synced watches.
 pub(crate) struct WatchHub {
     store: Weak<dyn Store>,
@@ -30,6 +33,8 @@ pub(crate) struct WatchHub {
     synced: Notify,
     /// Notified when the position advances.
     pub(super) advanced: Notify,
+    /// Held by the one unsynced watch that collects the parts of a large revision.
+    pub(super) collecting: tokio::sync::Mutex<()>,
     /// The numbers of streams and watches.
     pub(crate) counts: WatchCounts,
 }
@@ -44,12 +49,18 @@ pub(crate) struct WatchCounts {
     serial: AtomicU64,
 }
 
+#[derive(Default)]
 struct HubState {
     /// All events up to this revision have been passed to the synced watches. It is outdated while there are none: see
     /// [`WatchHub::position`].
     position: Revision,
     index: Index,
     stopped: bool,
+    /// The watches that have pending events, and the size of those. They stay between the parts of a large revision.
+    matched: Vec<Arc<Watcher>>,
+    matched_bytes: usize,
+    /// The last revision that came in parts. A watch that lacks it cannot join, because it would miss the first parts.
+    partial_revision: Revision,
 }
 
 impl WatchHub {
@@ -59,9 +70,10 @@ impl WatchHub {
         let hub = Arc::new(Self {
             store: Arc::downgrade(store),
             account,
-            state: Mutex::new(HubState { position, index: Index::default(), stopped: false }),
+            state: Mutex::new(HubState { position, ..HubState::default() }),
             synced: Notify::new(),
             advanced: Notify::new(),
+            collecting: tokio::sync::Mutex::default(),
             counts: WatchCounts::default(),
         });
         tokio::spawn(hub.clone().run());
@@ -83,6 +95,12 @@ impl WatchHub {
     /// A new serial number for a watch.
     pub(super) fn serial(&self) -> u64 {
         self.counts.serial.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// The size of one revision's events above which they are not sent.
+    pub(super) fn revision_bytes_max(&self) -> usize {
+        let memory = self.store.upgrade().map(|store| store.snapshot().cluster_metadata().buffer_memory_bytes());
+        memory.unwrap_or(0) / REVISION_MEMORY_SHARE
     }
 
     async fn run(self: Arc<Self>) {
@@ -131,16 +149,28 @@ impl WatchHub {
     /// Passes events to the watches that they match. A watch with a slow stream becomes unsynced. Returns false when no
     /// synced watch is left.
     fn publish(self: &Arc<Self>, batch: EventBatch) -> bool {
-        let mut state = self.state.lock();
+        let state = &mut *self.state.lock();
         let before = state.position;
-        let mut matched: Vec<Arc<Watcher>> = Vec::new();
         let last = batch.progress;
+        let partial = batch.partial_revision();
         for event in batch.events {
-            match_event(&state.index, event, &mut matched);
+            state.matched_bytes += match_event(&state.index, event, &mut state.matched);
         }
-        for watcher in matched {
+        if let Some(revision) = partial {
+            state.partial_revision = revision;
+            if state.matched_bytes <= self.revision_bytes_max() {
+                return true;
+            }
+        }
+
+        state.matched_bytes = 0;
+        for watcher in std::mem::take(&mut state.matched) {
             let events = std::mem::take(&mut *watcher.pending.lock());
-            if watcher.queue.has_room() {
+            if watcher.is_canceled() {
+                continue;
+            }
+            // Of a revision that is too large for all watches together, each reads its own events.
+            if partial.is_none() && watcher.queue.has_room() {
                 let revision = events.last().map_or(last, |shared| shared.revision);
                 watcher.queue.events(watcher.clone(), revision, events);
             } else {
@@ -164,6 +194,8 @@ impl WatchHub {
         let mut state = self.state.lock();
         let before = state.position;
         state.position = state.position.max(floor);
+        state.matched_bytes = 0;
+        state.matched.drain(..).for_each(|watcher| watcher.pending.lock().clear());
         for watcher in state.index.drain() {
             watcher.is_synced.store(false, Ordering::Release);
             self.unsync(watcher, before);
@@ -185,7 +217,7 @@ impl WatchHub {
             watcher.queue.end(Err(Status::STOPPED));
             return true;
         }
-        if self.position(&mut state) > position {
+        if self.position(&mut state).max(state.partial_revision) > position {
             return false;
         }
         if !watcher.is_canceled() && !watcher.queue.is_closed() {
@@ -216,12 +248,13 @@ impl WatchHub {
     }
 }
 
-fn match_event(index: &Index, event: Event, matched: &mut Vec<Arc<Watcher>>) {
+/// Adds an event to the watches that want it, and returns the memory that this holds.
+fn match_event(index: &Index, event: Event, matched: &mut Vec<Arc<Watcher>>) -> usize {
     let mut shared: Option<Arc<Event>> = None;
     let (key, revision) = (event.entry.key.clone(), event.revision);
     // The empty key has users and roles, which no watch may see.
     if key.is_empty() {
-        return;
+        return 0;
     }
     index.for_each_match(&key, revision, |watcher| {
         if !watcher.wants(&event) {
@@ -234,4 +267,5 @@ fn match_event(index: &Index, event: Event, matched: &mut Vec<Arc<Watcher>>) {
         }
         pending.push(shared.clone());
     });
+    shared.map_or(0, |shared| event.size_bytes() + Arc::strong_count(&shared) * size_of_val(&shared))
 }
