@@ -89,12 +89,14 @@ impl Collector<'_> {
         Ok(())
     }
 
-    /// Adds changes until the deadline, or until the segment is full.
+    /// Adds changes until the deadline, or until the segment is full. A segment ends with a whole revision.
     async fn read(&mut self, mut writer: SegmentWriter, deadline: Instant) -> Result<SegmentWriter> {
-        while writer.record_bytes() < SEGMENT_BYTES && Instant::now() < deadline {
+        // The time of a revision of which only a part is read, and that revision. All parts get the same time.
+        let mut partial: Option<(i64, Revision)> = None;
+        while partial.is_some() || (writer.record_bytes() < SEGMENT_BYTES && Instant::now() < deadline) {
             let latest = self.store.snapshot().revision();
             let next = self.cursor.next(READ_EVENTS_MAX);
-            let batch = if latest > self.revision {
+            let batch = if latest > self.revision || partial.is_some() {
                 // A slow disk may take longer than a period.
                 next.await?
             } else {
@@ -102,9 +104,11 @@ impl Collector<'_> {
                 batch?
             };
             self.revision = batch.progress;
+            let timed = partial.or_else(|| batch.partial_revision().map(|at| (self.clock.time_of(at).0, at)));
+            partial = batch.partial_revision().and(timed);
             let clock = self.clock.clone();
             let keyring = self.source.keyring.clone();
-            writer = spawn_blocking(move || encode(writer, &batch.events, &clock, &*keyring)).await?;
+            writer = spawn_blocking(move || encode(writer, &batch.events, timed, &clock, &*keyring)).await?;
             if self.revision >= latest {
                 sleep(READ_PERIOD).await;
             }
@@ -143,11 +147,11 @@ impl Metadata {
 fn encode(
     mut writer: SegmentWriter,
     events: &[Event],
+    timed: Option<(i64, Revision)>,
     clock: &RevisionClock,
     keyring: &dyn raft_state::Keyring,
 ) -> SegmentWriter {
-    let mut time_us = 0;
-    let mut timed_through = 0;
+    let (mut time_us, mut timed_through) = timed.unwrap_or_default();
     for event in events.iter().filter(|event| !is_heartbeat(event)) {
         if event.revision > timed_through {
             (time_us, timed_through) = clock.time_of(event.revision);
