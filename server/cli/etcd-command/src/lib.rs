@@ -175,5 +175,8 @@ async fn start(config: &Config, data_dir: &DataDir, peer_port: &PeerPort) -> Res
         },
         level: FEATURE_LEVEL,
     };
+    if let Some(bytes) = trireme_master::etcd_member::memory_limit_bytes() {
+        raft_node::set_memory_limit(bytes);
+    }
     Node::start(node).await.context("starting the store")
 }

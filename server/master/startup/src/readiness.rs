@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use raft_node::{Identity, Node, NodeConfig};
 use raft_state::store::Store;
+use trireme_operations::monitoring::memory_limit_bytes;
 use trireme_process::systemd;
 
 /// How long a leader may take to answer a starting master, and the pause before it is asked again.
@@ -14,6 +15,9 @@ const LEADER_LIMIT: Duration = Duration::from_secs(2);
 /// Opens the store. The first masters of a cluster wait for each other.
 pub(super) async fn open_store(config: NodeConfig) -> Result<Arc<Node>> {
     let known = Identity::read(&config.data_dir)?.filter(|known| known.member != 0);
+    if let Some(bytes) = memory_limit_bytes() {
+        raft_node::set_memory_limit(bytes);
+    }
     let starting = Box::pin(Node::start(config));
     let started = match known {
         Some(_) => systemd::extending(starting).await,
