@@ -66,7 +66,7 @@ pub(crate) async fn respond(
     let add = |bytes: usize, entry: &Arc<Entry>| Some(bytes + entry.value_len()).filter(|sum| *sum <= whole_bytes_max);
     let whole_bytes = items.iter().try_fold(0, add);
 
-    let (empty, encode) = (empty_list(context, format.form, metadata), item_encoder(context, format, &entries, now_us));
+    let (empty, encode) = (empty_list(context, format.form, metadata), item_encoder(context, format, &items, now_us));
     let encoding = format.encoding;
     let head = match encoding {
         Encoding::Protobuf => protobuf_head(&empty, items.clone(), &encode).await?,
@@ -119,9 +119,9 @@ fn empty_list(context: &Context, form: Form, metadata: Value) -> Value {
     json!({"kind": kind, "apiVersion": api_version, "metadata": metadata, "items": []})
 }
 
-fn item_encoder(context: &Context, format: ResponseFormat, entries: &[Arc<Entry>], now_us: i64) -> EncodeItem {
+fn item_encoder(context: &Context, format: ResponseFormat, items: &Items, now_us: i64) -> EncodeItem {
     let kind = context.kind;
-    let printer = TablePrinter::of_list(context, entries.iter().filter_map(|entry| codec::decode(kind, entry).ok()));
+    let printer = TablePrinter::of_list(context, items.iter().filter_map(|entry| codec::decode(kind, entry).ok()));
     let serialize = move |value: Value| -> Bytes {
         let mut out = Vec::new();
         match format.encoding {
