@@ -101,6 +101,9 @@ const POD: Weight = Weight::only(&[
 ]);
 
 const ROLE: Weight = Weight::only(&[METADATA, ("rules", Weight::new(24, 1))]);
+/// Role aggregation decodes the roles that select or are selected, all at once.
+const CLUSTER_ROLE: Weight =
+    Weight::only(&[decoded_metadata!(1), ("rules", DECODED), ("aggregationRule", DECODED_TWICE)]);
 /// A subject has five values, and an entry in the index with the reason for its decisions.
 const BINDING: Weight = Weight::only(&[METADATA, ("subjects", Weight::new(24, 2))]);
 
@@ -133,7 +136,7 @@ const REPLICA_FREE_BYTES: u64 = 5120;
 /// What is free for a ConfigMap or a Secret: the metadata with one owner.
 const CONFIGURATION_FREE_BYTES: u64 = 1536;
 /// What is free for an object that the masters create in every cluster. It is a part of their base memory.
-const DEFAULT_OBJECT_FREE_BYTES: u64 = 32 << 10;
+const DEFAULT_OBJECT_FREE_BYTES: u64 = 64 << 10;
 
 /// Whether an object has the mark of a default one. Only an administrator can put that on a cluster-scoped object.
 fn is_default_object(group: &[u8], plural: &[u8], json: &[u8]) -> bool {
@@ -156,7 +159,8 @@ fn weight_of(group: &[u8], plural: &[u8]) -> Option<Weight> {
         (b"apps", b"daemonsets") => DAEMON_SET,
         (b"apps", b"controllerrevisions") => REVISION,
         (b"apps" | b"batch", _) | (b"core", b"replicationcontrollers" | b"services") => WITHOUT_TEMPLATE,
-        (b"rbac.authorization.k8s.io", b"roles" | b"clusterroles") => ROLE,
+        (b"rbac.authorization.k8s.io", b"roles") => ROLE,
+        (b"rbac.authorization.k8s.io", b"clusterroles") => CLUSTER_ROLE,
         (b"rbac.authorization.k8s.io", _) => BINDING,
         (b"apiextensions.k8s.io", _) => DEFINITION,
         (b"admissionregistration.k8s.io", _) => ADMISSION,
@@ -218,6 +222,7 @@ mod tests {
             ("apps/deployments", r#"{"metadata":{},"spec":{"template":[*]}}"#, false),
             ("batch/cronjobs", r#"{"metadata":{"managedFields":[*]},"spec":{"jobTemplate":[*]}}"#, false),
             ("batch/cronjobs", r#"{"metadata":{},"status":{"active":[*]}}"#, true),
+            ("rbac.authorization.k8s.io/clusterroles", r#"{"metadata":{},"aggregationRule":[*]}"#, true),
             ("rbac.authorization.k8s.io/rolebindings", r#"{"metadata":{},"subjects":[*]}"#, true),
         ] {
             let json = shape.replace('*', &many);
