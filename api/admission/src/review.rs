@@ -63,8 +63,8 @@ pub enum Operation {
 pub trait Cluster {
     /// One object.
     fn get(&self, kind: &Kind, namespace: &str, name: &str) -> Option<Value>;
-    /// The first `max` objects of a namespace, by name.
-    fn list(&self, kind: &Kind, namespace: &str, max: usize) -> Vec<Value>;
+    /// The first `max` objects of a namespace, by name. They are decoded one at a time: all of them may not fit into memory.
+    fn list(&self, kind: &Kind, namespace: &str, max: usize) -> Box<dyn ExactSizeIterator<Item = Value>>;
 }
 
 /// A request under review.
@@ -174,8 +174,8 @@ impl Review<'_> {
     }
 
     /// The objects of the request's namespace, or all of a cluster-wide kind.
-    pub(crate) fn list<T: View>(&self, kind: &Kind) -> Vec<T> {
-        self.cluster.list(kind, self.namespace_of(kind), usize::MAX).into_iter().map(T::from_json).collect()
+    pub(crate) fn list<T: View>(&self, kind: &Kind) -> impl Iterator<Item = T> + use<T> {
+        self.cluster.list(kind, self.namespace_of(kind), usize::MAX).map(T::from_json)
     }
 
     fn namespace_of(&self, kind: &Kind) -> &str {

@@ -42,8 +42,8 @@ fn mutate_ingress(review: &mut Review<'_>, ingress: &mut Ingress) -> Result<(), 
 /// The newest class with one of these annotations; of equally new ones the first by name.
 fn default_name(review: &Review<'_>, kind: &Kind, marks: &[&str]) -> Option<String> {
     let classes = review.list::<PartialObjectMetadata>(kind);
-    let all = classes.iter().map(PartialObjectMetadata::metadata);
-    let marked = all.filter(|metadata| marks.iter().any(|mark| metadata.annotations().at(mark) == "true"));
-    let newest = marked.min_by_key(|metadata| Reverse(metadata.creation_timestamp().as_str()))?;
-    Some(newest.name().to_owned())
+    let marked = classes.filter(|class| marks.iter().any(|mark| class.metadata().annotations().at(mark) == "true"));
+    let newest =
+        marked.min_by_key(|class| Reverse(class.metadata().creation_timestamp().as_str().map(str::to_owned)))?;
+    Some(newest.metadata().name().to_owned())
 }

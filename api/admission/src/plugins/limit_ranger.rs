@@ -21,24 +21,27 @@ const LISTS: [(Field<PodSpec, ListOf<Container>>, &str); 2] =
     [(PodSpec::CONTAINERS, "container"), (PodSpec::INIT_CONTAINERS, "init container")];
 
 /// The ranges that bind a request.
-fn ranges(review: &Review<'_>) -> Vec<LimitRange> {
+fn ranges(review: &Review<'_>) -> impl Iterator<Item = LimitRange> + use<> {
     let resizes = review.updates(if review.kind.is(&POD) { "resize" } else { "" });
     let is_deleted = || PartialObjectMetadata::of(review.old).metadata().deletion_timestamp().is_present();
-    if review.creates() || (resizes && !is_deleted()) { review.list(&LIMIT_RANGE) } else { Vec::new() }
+    let is_bound = review.creates() || (resizes && !is_deleted());
+    is_bound.then(|| review.list(&LIMIT_RANGE)).into_iter().flatten()
 }
 
 fn mutate(review: &mut Review<'_>, object: &mut Value) -> Result<(), Refusal> {
     if review.kind.is(&POD) {
-        let (ranges, pod) = (ranges(review), Pod::of_mut(object));
-        check_size(&ranges, pod)?;
-        let limits = ranges.iter().flat_map(|range| range.spec().limits());
-        limits.filter(|limit| limit.type_() == "Container").for_each(|limit| set_defaults(limit, pod));
+        let pod = Pod::of_mut(object);
+        check_size(ranges(review), pod)?;
+        for range in ranges(review) {
+            let limits = range.spec().limits().iter();
+            limits.filter(|limit| limit.type_() == "Container").for_each(|limit| set_defaults(limit, pod));
+        }
     }
     Ok(())
 }
 
 /// Refuses a pod for which each amount of the ranges, set or checked in each container, would be too much work.
-fn check_size(ranges: &[LimitRange], pod: &Pod) -> Result<(), Refusal> {
+fn check_size(ranges: impl Iterator<Item = LimitRange>, pod: &Pod) -> Result<(), Refusal> {
     /// A hundred containers under a thousand amounts; a real pod has some tens.
     const PRODUCT_MAX: usize = 100_000;
     let amounts = |limit: &LimitRangeItem| {
@@ -46,7 +49,7 @@ fn check_size(ranges: &[LimitRange], pod: &Pod) -> Result<(), Refusal> {
             [limit.default(), limit.default_request(), limit.min(), limit.max(), limit.max_limit_request_ratio()];
         1 + lists.iter().map(|list| list.len()).sum::<usize>()
     };
-    let amounts: usize = ranges.iter().flat_map(|range| range.spec().limits()).map(amounts).sum();
+    let amounts: usize = ranges.map(|range| range.spec().limits().iter().map(amounts).sum::<usize>()).sum();
     let containers = pod.spec().containers().len() + pod.spec().init_containers().len();
     if amounts.saturating_mul(containers) > PRODUCT_MAX {
         let why = format!("{containers} containers times {amounts} amounts of LimitRanges are more than {PRODUCT_MAX}");

@@ -17,5 +17,5 @@ fn validate(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
     if limited.is_empty() || !(review.creates() || is_update) || !write.may_consume() {
         return Ok(());
     }
-    check_coverage(&limited, &review.list(&RESOURCE_QUOTA), &write)
+    check_coverage(&limited, &review.list(&RESOURCE_QUOTA).collect::<Vec<_>>(), &write)
 }

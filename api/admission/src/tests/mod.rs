@@ -24,16 +24,18 @@ struct Scene {
 
 impl Cluster for Scene {
     fn get(&self, kind: &Kind, _: &str, name: &str) -> Option<Value> {
-        self.list(kind, "", usize::MAX).into_iter().rfind(|object| object["metadata"]["name"] == name)
+        self.list(kind, "", usize::MAX).filter(|object| object["metadata"]["name"] == name).last()
     }
 
-    fn list(&self, kind: &Kind, _: &str, max: usize) -> Vec<Value> {
-        self.objects
+    fn list(&self, kind: &Kind, _: &str, max: usize) -> Box<dyn ExactSizeIterator<Item = Value>> {
+        let objects: Vec<_> = self
+            .objects
             .iter()
             .filter(|(plural, _)| plural == kind.plural)
             .take(max)
             .map(|(_, object)| object.clone())
-            .collect()
+            .collect();
+        Box::new(objects.into_iter())
     }
 }
 

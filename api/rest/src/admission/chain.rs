@@ -127,19 +127,17 @@ impl StoredObjects<'_> {
 
 impl Cluster for StoredObjects<'_> {
     fn get(&self, kind: &Kind, namespace: &str, name: &str) -> Option<Value> {
-        self.0.get(self.key(kind, namespace, name).as_bytes()).map(|entry| decoded(kind, entry))
+        self.0.get(self.key(kind, namespace, name).as_bytes()).map(|entry| decoder(kind)(entry))
     }
 
-    fn list(&self, kind: &Kind, namespace: &str, max: usize) -> Vec<Value> {
-        self.0
-            .range(self.key(kind, namespace, "").as_bytes(), None)
-            .take(max)
-            .map(|entry| decoded(kind, entry))
-            .collect()
+    fn list(&self, kind: &Kind, namespace: &str, max: usize) -> Box<dyn ExactSizeIterator<Item = Value>> {
+        let entries: Vec<_> = self.0.range(self.key(kind, namespace, "").as_bytes(), None).take(max).cloned().collect();
+        let decode = decoder(kind);
+        Box::new(entries.into_iter().map(move |entry| decode(&entry)))
     }
 }
 
 /// Pods are too many, and looked up too rarely, to be kept in decoded form.
-fn decoded(kind: &Kind, entry: &Entry) -> Value {
-    if kind.is(&POD) { codec::decode(kind, entry).unwrap_or_default() } else { cached_forms::decoded(entry) }
+fn decoder(kind: &Kind) -> fn(&Entry) -> Value {
+    if kind.is(&POD) { |entry| codec::decode(&POD, entry).unwrap_or_default() } else { cached_forms::decoded }
 }

@@ -80,7 +80,7 @@ fn named_class(review: &Review<'_>, name: &str) -> Result<PriorityClass, Refusal
 
 /// Of several defaults, which concurrent requests can make, the lowest counts.
 fn default_class(review: &Review<'_>) -> Option<PriorityClass> {
-    let classes = review.list::<PriorityClass>(&PRIORITY_CLASS).into_iter();
+    let classes = review.list::<PriorityClass>(&PRIORITY_CLASS);
     classes.filter(|class| class.global_default() == Some(true)).min_by_key(|class| class.value().unwrap_or(0))
 }
 

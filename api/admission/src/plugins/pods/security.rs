@@ -114,12 +114,12 @@ fn warn_of_existing_pods(review: &mut Review<'_>, standard: Standard) {
             "new PodSecurity enforce level only checked against the first {EXISTING_PODS_MAX} existing pods"
         ));
     }
-    let mut by_reasons = BTreeMap::<String, Vec<&str>>::new();
+    let mut by_reasons = BTreeMap::<String, Vec<String>>::new();
     let exempt = &review.settings.pod_security.exemptions.runtime_classes;
-    for pod in pods.iter().map(Pod::of).filter(|pod| !is_listed(exempt, pod.spec().runtime_class_name())) {
-        let reasons: Vec<&str> = violations(standard, pod).map(|(reason, _)| reason).collect();
+    for pod in pods.map(Pod::from_json).filter(|pod| !is_listed(exempt, pod.spec().runtime_class_name())) {
+        let reasons: Vec<&str> = violations(standard, &pod).map(|(reason, _)| reason).collect();
         if !reasons.is_empty() {
-            by_reasons.entry(reasons.join(", ")).or_default().push(pod.metadata().name());
+            by_reasons.entry(reasons.join(", ")).or_default().push(pod.metadata().name().to_owned());
         }
     }
     if !by_reasons.is_empty() {
