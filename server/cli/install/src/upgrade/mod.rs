@@ -3,6 +3,7 @@
 mod apply;
 mod rollout;
 mod setup;
+mod store_size;
 
 use std::path::PathBuf;
 use std::time::Duration;

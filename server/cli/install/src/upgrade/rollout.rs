@@ -14,7 +14,7 @@ use trireme_process::config_errors::ConfigErrors;
 use trireme_process::say;
 use trireme_upgrade::{BINARY_BYTES_MAX, CHUNK_BYTES, MachineStatus, Order, Phase, SignedOrder, TRUSTED_KEYS, digest};
 
-use super::Args;
+use super::{Args, store_size};
 use crate::layout::{BINARY, Installation, LIB};
 use crate::master;
 use crate::steps::{Steps, wait_until};
@@ -106,6 +106,7 @@ pub async fn run(args: &Args, installation: &Installation) -> Result<()> {
     let (machines, left_out) = rollout.plan().await.context("nothing was changed")?;
     let (steps, way_back) = (Steps::new(args.dry_run), Path::new(LIB).join("before-upgrade"));
     if !machines.is_empty() {
+        store_size::warn_if_full(&rollout.client).await;
         let backup = master::back_up(&steps, installation)?;
         // Neither a run that goes on nor a run that goes back replaces it.
         let is_given = |path: &Path| {

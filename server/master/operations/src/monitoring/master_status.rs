@@ -153,6 +153,7 @@ impl MasterStatus {
             watch_lag: self.requests.watch_lag(snapshot.revision()),
             history_bytes: self.requests.history.size_bytes.get(),
             history_budget_bytes: self.requests.history.budget_bytes.get(),
+            counts_derived_data: true,
             history_age_s: self.requests.history.age_seconds.get(),
             objects: store::counts(&snapshot).filter(|(_, count)| *count > 0).collect(),
             manager: self.manager.report(),

@@ -63,6 +63,8 @@ pub struct MasterReport {
     pub history_bytes: u64,
     /// The size at which the history drops changes; 0 when none is kept.
     pub history_budget_bytes: u64,
+    /// Whether the store's size includes derived data. It does not up to 0.3.0.
+    pub counts_derived_data: bool,
     /// How far back the history reaches.
     pub history_age_s: u64,
     /// Objects stored, by `<resource>.<group>`; what there is none of is left out.
