@@ -49,7 +49,7 @@ pub(crate) struct RequestMemory {
 
 /// The ServiceAccounts of a namespace are one tenant, for whoever has one of them can usually make more. Those of the
 /// cluster's own components are not.
-fn tenant_name(user: &str) -> &str {
+pub(super) fn tenant_name(user: &str) -> &str {
     match user.strip_prefix("system:serviceaccount:") {
         Some(account) if !account.starts_with("kube-system:") => user.rsplit_once(':').map_or(user, |(name, _)| name),
         _ => user,
