@@ -86,6 +86,8 @@ pub struct Config {
     pub all_know_premises: Arc<dyn Fn() -> bool + Send + Sync>,
     /// Whether every member knows request ids. A new cluster takes a moment to learn that.
     pub all_know_request_ids: Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>,
+    /// Whether every member recognizes a retry by a keyed digest.
+    pub all_know_keyed_request_ids: Arc<dyn Fn() -> bool + Send + Sync>,
     /// What is kept of the past of objects.
     pub history: HistoryOptions,
     /// Whether every member can apply the commands of the history.
@@ -133,6 +135,7 @@ impl Config {
             all_know_charges: Arc::new(|| true),
             all_know_premises: Arc::new(|| true),
             all_know_request_ids: Arc::new(|| Box::pin(async { true })),
+            all_know_keyed_request_ids: Arc::new(|| true),
             history: HistoryOptions::default(),
             all_keep_history: Arc::new(|| false),
             dialer: Arc::new(NoNetwork),

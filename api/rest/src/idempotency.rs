@@ -16,7 +16,7 @@ use raft_state::{Command, Entry, KeyRange, Outcome, RequestId, RequestRecord, Re
 use crate::handlers::delete::{self, DeleteOptions, Deleted};
 use crate::handlers::{create, delete_collection, patch, update};
 use crate::request::query::query_of;
-use crate::request::request_id::{self, CREATED, DELETED, FAILED, IdentifiedWrite, UPDATED};
+use crate::request::request_id::{self, CREATED, DELETED, FAILED, IdForms, IdentifiedWrite, UPDATED};
 use crate::request::{Context, Query, RequestBody};
 use crate::response::table::Form;
 use crate::response::{json as respond, warning};
@@ -56,7 +56,7 @@ pub(crate) async fn serve(
     let is_required = request.extensions().get::<request_id::Required>().is_some();
     let body = RequestBody::read(request).await?;
     let content = [line.as_bytes(), body.content_type.as_bytes(), &body.bytes[..]];
-    let id = request_id::parse(&headers, &context.identity, &content)?;
+    let id = request_id::parse(&headers, &context.identity, &content, &*api.config.keyring)?;
     let mut write = Write { api, context, route, method, query, body, id };
     warning::add_kind_warning(write.run_once(is_required).await, &write.context)
 }
@@ -68,7 +68,7 @@ struct Write<'a> {
     method: Method,
     query: Query,
     body: RequestBody,
-    id: RequestId,
+    id: IdForms,
 }
 
 impl Write<'_> {
@@ -91,7 +91,7 @@ impl Write<'_> {
             return self.delete_collection().await;
         }
         if request_id::find(store, &self.id)?.is_none() {
-            let attempt = Arc::new(IdentifiedWrite::new(self.id, self.context.kind));
+            let attempt = Arc::new(IdentifiedWrite::new(self.id_to_record(), self.context.kind));
             self.context.identified = Some(attempt.clone());
             let answer = self.run().await;
             let note = match &answer {
@@ -109,6 +109,10 @@ impl Write<'_> {
         }
         let record = request_id::recorded(store, &self.id)?;
         Ok(mark_replayed(self.replay(&record).await?))
+    }
+
+    fn id_to_record(&self) -> RequestId {
+        self.id.to_record((self.api.config.all_know_keyed_request_ids)())
     }
 
     async fn run(&self) -> Result<Response, Status> {
@@ -157,7 +161,7 @@ impl Write<'_> {
 
     /// Records the id without a write. Returns false if another attempt was first.
     async fn record(&self, note: String) -> Result<bool, Status> {
-        let command = Command::Identified(self.id, note, Box::new(Command::EtcdTxn(Txn::default())));
+        let command = Command::Identified(self.id_to_record(), note, Box::new(Command::EtcdTxn(Txn::default())));
         let outcomes = self.api.store.propose(vec![command], self.context.deadline).await;
         Ok(matches!(outcomes.map_err(|error| Status::from_propose_error(&error))?[..], [Outcome::Txn { .. }]))
     }

@@ -74,6 +74,7 @@ pub struct Client {
     trace: Option<Arc<str>>,
     impersonated: Option<Arc<str>>,
     accepted: Option<&'static str>,
+    request_id: Option<Arc<str>>,
 }
 
 /// An answer, read whole.
@@ -160,7 +161,16 @@ impl Client {
             .handshake(TokioIo::new(stream))
             .await?;
         executor.execute(connection);
-        Ok(Self { address, sender, tasks, bearer: None, trace: None, impersonated: None, accepted: None })
+        Ok(Self {
+            address,
+            sender,
+            tasks,
+            bearer: None,
+            trace: None,
+            impersonated: None,
+            accepted: None,
+            request_id: None,
+        })
     }
 
     /// Whether the server has sent GOAWAY, or the connection is closed.
@@ -192,6 +202,12 @@ impl Client {
         Self { accepted: Some(kind), ..self }
     }
 
+    /// The same connection, with an `Idempotency-Key` on every request.
+    #[must_use]
+    pub fn with_request_id(self, id: &str) -> Self {
+        Self { request_id: Some(id.into()), ..self }
+    }
+
     /// The same connection, with a `traceparent` on every request.
     #[must_use]
     pub fn with_trace(mut self, traceparent: &str) -> Self {
@@ -216,6 +232,9 @@ impl Client {
         }
         if let Some(kind) = self.accepted {
             request = request.header(http::header::ACCEPT, kind);
+        }
+        if let Some(id) = &self.request_id {
+            request = request.header("idempotency-key", &**id);
         }
         if let Some(trace) = &self.trace {
             request = request.header("traceparent", &**trace);

@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use api_kinds::Kind;
 use http::{HeaderMap, HeaderName};
 use raft_state::store::Store;
-use raft_state::{Action, Command, Expect, Feature, RequestId, RequestRecord};
+use raft_state::{Action, Command, Expect, Feature, Keyring, RequestId, RequestRecord};
 use ring::digest;
 
+use super::allowance::tenant_name;
 use crate::{Identity, Status};
 
 /// The header of a request that names its id.
@@ -24,11 +25,41 @@ pub struct Required;
 /// The longest id. A UUID has 36 characters.
 const ID_BYTES_MAX: usize = 255;
 
+/// Every form in which a master may have recorded a request's id.
+///
+/// All forms have the same [`RequestId::key`], so the log applies one attempt even while the feature level or the keys change.
+/// The user's UID is therefore in the digest: the id of a former account of the same name counts as used for another request.
+pub struct IdForms {
+    /// The form of feature level 10. Its digest confirms a guess at the request, which may hold a Secret.
+    unkeyed: RequestId,
+    /// One form for each key, the active one first.
+    keyed: Vec<RequestId>,
+}
+
+impl IdForms {
+    /// The form for a new record.
+    pub fn to_record(&self, all_know_keyed_ids: bool) -> RequestId {
+        match self.keyed.first() {
+            Some(keyed) if all_know_keyed_ids => *keyed,
+            _ => self.unkeyed,
+        }
+    }
+
+    fn contains(&self, id: &RequestId) -> bool {
+        self.unkeyed == *id || self.keyed.contains(id)
+    }
+}
+
 /// The id of a request with these headers and this content.
 ///
 /// # Errors
 /// 400 unless there is exactly one id of a valid length.
-pub fn parse(headers: &HeaderMap, user: &Identity, content: &[&[u8]]) -> Result<RequestId, Status> {
+pub fn parse(
+    headers: &HeaderMap,
+    user: &Identity,
+    content: &[&[u8]],
+    keyring: &dyn Keyring,
+) -> Result<IdForms, Status> {
     let mut values = headers.get_all(&HEADER).iter();
     let (Some(id), None) = (values.next(), values.next()) else {
         return Err(Status::bad_request("Idempotency-Key must be given once"));
@@ -36,8 +67,16 @@ pub fn parse(headers: &HeaderMap, user: &Identity, content: &[&[u8]]) -> Result<
     if id.is_empty() || id.len() > ID_BYTES_MAX {
         return Err(Status::bad_request(format!("Idempotency-Key must have 1 to {ID_BYTES_MAX} characters")));
     }
+
     let name = user.user.as_bytes();
-    Ok(RequestId { user: u64::from_le_bytes(hash(&[name])), key: hash(&[name, id.as_bytes()]), content: hash(content) })
+    let key = hash(&[name, id.as_bytes()]);
+    let unkeyed = RequestId { user: u64::from_le_bytes(hash(&[name])), key, content: hash(content) };
+
+    let tenant = u64::from_le_bytes(hash(&[tenant_name(&user.user).as_bytes()]));
+    // With the id in the message, equal requests have different digests.
+    let digests = keyring.keyed_digests(&[&key, &unkeyed.content, user.uid.as_bytes()].concat());
+    let keyed = digests.into_iter().map(|content| RequestId { user: tenant, key, content }).collect();
+    Ok(IdForms { unkeyed, keyed })
 }
 
 fn hash<const BYTES: usize>(parts: &[&[u8]]) -> [u8; BYTES] {
@@ -62,9 +101,9 @@ pub fn unsupported() -> Status {
 ///
 /// # Errors
 /// 422 if the id belongs to another request.
-pub fn find(store: &dyn Store, id: &RequestId) -> Result<Option<Arc<RequestRecord>>, Status> {
-    match store.snapshot().request(id) {
-        Some(record) if record.id != *id => {
+pub fn find(store: &dyn Store, id: &IdForms) -> Result<Option<Arc<RequestRecord>>, Status> {
+    match store.snapshot().request(&id.unkeyed) {
+        Some(record) if !id.contains(&record.id) => {
             Err(Status::unprocessable("this Idempotency-Key was used for a different request; use a new one"))
         }
         record => Ok(record.cloned()),
@@ -75,7 +114,7 @@ pub fn find(store: &dyn Store, id: &RequestId) -> Result<Option<Arc<RequestRecor
 ///
 /// # Errors
 /// Also 503 without a record: the leader refuses ids when the feature level has dropped.
-pub fn recorded(store: &dyn Store, id: &RequestId) -> Result<Arc<RequestRecord>, Status> {
+pub fn recorded(store: &dyn Store, id: &IdForms) -> Result<Arc<RequestRecord>, Status> {
     find(store, id)?.ok_or_else(|| Status::unavailable("the feature level of the cluster has changed; try again"))
 }
 

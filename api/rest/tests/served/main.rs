@@ -18,6 +18,7 @@ mod protobuf;
 mod reads;
 mod recorded;
 mod refusals;
+mod request_ids;
 mod server;
 mod sockets;
 mod tokens;

@@ -26,10 +26,12 @@ pub enum Feature {
     Premises = 9,
     /// A write may carry a client's request id.
     RequestIds = 10,
+    /// A request id names its tenant, and has a keyed digest. Level 10 applies such a write, but would refuse its retry.
+    KeyedRequestIds = 11,
 }
 
 /// The highest level of this build.
-pub const FEATURE_LEVEL: u32 = Feature::RequestIds as u32;
+pub const FEATURE_LEVEL: u32 = Feature::KeyedRequestIds as u32;
 
 /// No store reaches this revision, so every build refuses to compact at it.
 const UNREACHABLE: Revision = Revision::MAX;

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 /// The id that a client gave a write, as digests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestId {
-    /// The user. Users share the table fairly.
+    /// The owner of a fair share of the table: the tenant, or the user at feature level 10.
     pub user: u64,
     /// The user together with the id.
     pub key: [u8; 16],
-    /// The request, which a retry must repeat.
+    /// The request, which a retry must repeat. From level 11 on, the digest is keyed and covers the user's UID.
     pub content: [u8; 16],
 }

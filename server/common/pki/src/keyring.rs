@@ -17,8 +17,8 @@ use raft_state::Payload;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::digest::{SHA256, digest};
 use ring::hkdf::{HKDF_SHA256, Salt};
-use ring::pbkdf2;
 use ring::rand::{SecureRandom, SystemRandom};
+use ring::{hmac, pbkdf2};
 
 use crate::encryption::{EncryptedResources, Envelope, KmsPlugin, WrappedFile};
 
@@ -46,6 +46,11 @@ impl raft_state::Keyring for Keyring {
             .expect("an object is far below the cipher's limit");
         Payload::Sealed { key_id: *key_id, nonce, ciphertext: buffer.into(), splice_at }
     }
+
+    fn keyed_digests(&self, message: &[u8]) -> Vec<[u8; 16]> {
+        let tags = self.keys.iter().rev().map(|key| hmac::sign(&key.digest_key, message));
+        tags.map(|tag| std::array::from_fn(|index| tag.as_ref()[index])).collect()
+    }
 }
 
 const KEY_BYTES: usize = 32;
@@ -56,6 +61,8 @@ const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).expect("above 0");
 const ROUNDS_MAX: u32 = 10_000_000;
 /// The associated data of a wrapped keyring: it opens as nothing else.
 const WRAPPING: &[u8] = b"trireme keyring";
+/// The salt of all derived keys. Tokens and stored digests depend on it.
+const DERIVATION_SALT: &[u8] = b"trireme keyring";
 
 /// Ends the line of a retired key.
 const RETIRED: &str = " retired";
@@ -64,14 +71,17 @@ struct Key {
     id: u32,
     bytes: [u8; KEY_BYTES],
     cipher: LessSafeKey,
-    /// Nothing is derived from it. It still opens the history, snapshots and backups of its time.
+    digest_key: hmac::Key,
+    /// It signs and verifies no tokens. It still opens the history, snapshots and backups of its time.
     is_retired: bool,
 }
 
 impl Key {
     fn new(id: u32, bytes: [u8; KEY_BYTES]) -> Self {
         let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &bytes).expect("AES-256 takes 32 bytes"));
-        Self { id, bytes, cipher, is_retired: false }
+        let secret = Salt::new(HKDF_SHA256, DERIVATION_SALT).extract(&bytes);
+        let digest_key = secret.expand(&[b"keyed digests"], hmac::HMAC_SHA256).expect("one block of output").into();
+        Self { id, bytes, cipher, digest_key, is_retired: false }
     }
 
     fn generate(id: u32) -> Result<Self> {
@@ -227,7 +237,7 @@ impl Keyring {
     /// Derives a key for another purpose from each key that is not retired, the active one first. Every master that has the
     /// keyring derives the same; a derived key tells nothing of the keyring's.
     pub fn derived(&self, purpose: &str) -> Result<Vec<[u8; KEY_BYTES]>> {
-        let salt = Salt::new(HKDF_SHA256, b"trireme keyring");
+        let salt = Salt::new(HKDF_SHA256, DERIVATION_SALT);
         let derive = |key: &Key| {
             let mut derived = [0; KEY_BYTES];
             let info = [purpose.as_bytes()];
@@ -343,6 +353,20 @@ mod tests {
         let keyring = Keyring::parse(&keyring.text(), "").unwrap();
         assert!(!keyring.derived("tokens").unwrap().contains(&old));
         assert!(keyring.open(b"/a", key_id, &nonce, &ciphertext).is_some());
+    }
+
+    #[test]
+    fn keyed_digests_match_through_a_rotation() {
+        let mut keyring = Keyring::generate().unwrap();
+        let first = keyring.keyed_digests(b"a")[0];
+        assert_ne!(keyring.keyed_digests(b"b")[0], first);
+        for step in [Keyring::add, Keyring::promote, Keyring::retire] {
+            let not_restarted = Keyring::parse(&keyring.text(), "").unwrap();
+            step(&mut keyring).unwrap();
+            assert!(not_restarted.keyed_digests(b"a").contains(&keyring.keyed_digests(b"a")[0]));
+            assert!(keyring.keyed_digests(b"a").contains(&first));
+        }
+        assert_ne!(keyring.keyed_digests(b"a")[0], first);
     }
 
     #[test]

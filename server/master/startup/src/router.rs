@@ -160,6 +160,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
                         let member = member.clone();
                         Box::pin(async move { member.levels().allow_once_known(Feature::RequestIds).await })
                     }),
+                    all_know_keyed_request_ids: reached(Feature::KeyedRequestIds),
                     history,
                     all_keep_history: reached(Feature::History),
                     access,

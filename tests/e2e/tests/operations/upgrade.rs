@@ -21,9 +21,11 @@ const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const WRITERS: usize = 4;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// This build's `raft_node::FEATURE_LEVEL`.
-const LEVEL: u64 = 10;
+const LEVEL: u64 = 11;
 /// Builds keep the history of objects from this level on.
 const HISTORY_LEVEL: u64 = 7;
+/// Builds honor request ids from this level on.
+const REQUEST_ID_LEVEL: u64 = 10;
 
 /// A client that reconnects after GOAWAY, as HTTP clients do, and retries requests that the old connection did not accept, or
 /// may not have accepted.
@@ -186,6 +188,24 @@ async fn check_past(cluster: &Cluster, revision: u64) -> Result<()> {
     Ok(())
 }
 
+/// Creates an object with a new request id through each master. Then retries these and all earlier creates through each.
+async fn check_request_ids(cluster: &Cluster, created: &mut Vec<Value>) -> Result<()> {
+    let object = json!({"metadata": {"generateName": "once-"}});
+    let create = async |master, id: usize| {
+        let client = cluster.client(master).await?.with_request_id(&format!("create-{id}"));
+        client.post(CONFIG_MAPS, &object).await?.success()
+    };
+    for master in 0..cluster.masters() {
+        created.push(create(master, created.len()).await?);
+    }
+    for master in 0..cluster.masters() {
+        for (id, first) in created.iter().enumerate() {
+            ensure!(create(master, id).await? == *first, "master {master} has another response for id {id}");
+        }
+    }
+    Ok(())
+}
+
 /// Entries that a master compressed while it led.
 async fn compressed(cluster: &Cluster, index: usize) -> Result<f64> {
     let metrics = cluster.client(index).await?.get("/metrics").await?;
@@ -210,8 +230,12 @@ async fn upgrade_and_downgrade(previous: &Build) -> Result<()> {
     wait_for_level(&cluster, previous_level).await?;
     load.wait_for_writes(100).await?;
 
+    let mut created_with_ids = Vec::new();
     for name in ["m1", "m2", "m3"] {
         wait_for_level(&cluster, previous_level).await?;
+        if previous_level >= REQUEST_ID_LEVEL {
+            check_request_ids(&cluster, &mut created_with_ids).await?;
+        }
         cluster.local_by(&binary(), &[], &["stop", name])?;
         cluster.local_by(&binary(), &[], &["start", name])?;
         load.wait_for_writes(50).await?;
@@ -222,6 +246,7 @@ async fn upgrade_and_downgrade(previous: &Build) -> Result<()> {
     let leader = cluster.leader().await?;
     ensure!(compressed(&cluster, leader).await? > 0.0, "the new level's compression is not used");
     let history_begins = wait_for_history(&cluster, 1).await?;
+    check_request_ids(&cluster, &mut created_with_ids).await?;
     cluster.local_by(&binary(), &[], &["renew"])?;
     load.wait_for_writes(50).await?;
     check_past(&cluster, history_begins + 20).await?;

@@ -160,7 +160,7 @@ impl v1::store_server::Store for Service {
     }
 
     async fn txn(&self, request: Request<v1::TxnRequest>) -> Result<Response<v1::TxnResponse>, Status> {
-        let write = StoreWrite::of("Txn", &request)?;
+        let write = StoreWrite::of("Txn", &request, &*self.keyring)?;
         // Clients of release 0.2 send no id, and would take a part of a range for the whole.
         let room = if write.id.is_some() { txn::ENTRY_BYTES_MAX } else { usize::MAX };
         let txn = txn::read(request.into_inner()).map_err(mark_not_applied)?;
@@ -190,7 +190,7 @@ impl v1::store_server::Store for Service {
     }
 
     async fn grant_lease(&self, request: Request<v1::GrantLeaseRequest>) -> Result<Response<v1::Lease>, Status> {
-        let write = StoreWrite::of("GrantLease", &request)?;
+        let write = StoreWrite::of("GrantLease", &request, &*self.keyring)?;
         let ttl_s = request.get_ref().ttl_seconds;
         if !(1..=TTL_MAX_S).contains(&ttl_s) {
             return Err(mark_not_applied(Status::invalid_argument(format!("ttl_seconds must be 1 to {TTL_MAX_S}"))));
@@ -227,7 +227,7 @@ impl v1::store_server::Store for Service {
     }
 
     async fn revoke_lease(&self, request: Request<v1::LeaseRef>) -> Result<Response<v1::RevokeLeaseResponse>, Status> {
-        let write = StoreWrite::of("RevokeLease", &request)?;
+        let write = StoreWrite::of("RevokeLease", &request, &*self.keyring)?;
         let command = Command::LeaseRevoke { id: request.get_ref().id };
         match write.propose(&self.node, &*self.store, command, String::new()).await?.0 {
             Outcome::LeaseEnded { revision, deleted } => {

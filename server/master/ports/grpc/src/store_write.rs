@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use api_rest::request_id;
+use api_rest::request_id::{self, IdForms};
 use raft_node::{Feature, Node};
 use raft_state::store::Store;
-use raft_state::{Command, Outcome, Refusal, RequestId, RequestRecord};
+use raft_state::{Command, Keyring, Outcome, Refusal, RequestRecord};
 use tonic::{Request, Status};
 
 use crate::deadline::deadline;
@@ -15,19 +15,24 @@ use crate::status::{self, mark_not_applied};
 
 /// A call that writes.
 pub(super) struct StoreWrite {
-    pub(super) id: Option<RequestId>,
+    pub(super) id: Option<IdForms>,
     pub(super) until: Instant,
 }
 
 impl StoreWrite {
-    pub(super) fn of(method: &str, request: &Request<impl prost::Message>) -> Result<Self, Status> {
+    pub(super) fn of(
+        method: &str,
+        request: &Request<impl prost::Message>,
+        keyring: &dyn Keyring,
+    ) -> Result<Self, Status> {
         let headers: &http::HeaderMap = request.metadata().as_ref();
         let mut write = Self { id: None, until: deadline(request.metadata()) };
         if headers.contains_key(&request_id::HEADER) {
             let user =
                 request.extensions().get().ok_or_else(|| Status::unauthenticated("a request id needs a user"))?;
             let content = request.get_ref().encode_to_vec();
-            write.id = Some(request_id::parse(headers, user, &[method.as_bytes(), &content]).map_err(refusal)?);
+            write.id =
+                Some(request_id::parse(headers, user, &[method.as_bytes(), &content], keyring).map_err(refusal)?);
         }
         Ok(write)
     }
@@ -41,12 +46,13 @@ impl StoreWrite {
         note: String,
     ) -> Result<(Outcome, Option<Arc<RequestRecord>>), Status> {
         let mut record = None;
-        if let Some(id) = self.id {
+        if let Some(id) = &self.id {
             if !node.levels().allow_once_known(Feature::RequestIds).await {
                 return Err(refusal(request_id::unsupported()));
             }
             // A store that has become full would refuse the proposal of a retry.
-            record = request_id::find(store, &id).map_err(refusal)?;
+            record = request_id::find(store, id).map_err(refusal)?;
+            let id = id.to_record(node.levels().allow(Feature::KeyedRequestIds));
             command = Command::Identified(id, note, Box::new(command));
         }
         let mut outcome = Outcome::Refused(Refusal::FALSE_PREMISE);
