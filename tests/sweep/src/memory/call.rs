@@ -56,6 +56,16 @@ pub(super) enum Outcome {
     Rejected,
 }
 
+/// The finding that a response did not arrive whole, and how.
+#[derive(Debug)]
+pub(super) struct Incomplete(&'static str);
+
+impl std::fmt::Display for Incomplete {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "the response {}", self.0)
+    }
+}
+
 pub(super) struct Response {
     pub(super) outcome: Outcome,
     /// The beginning of the body, or the message of a gRPC status.
@@ -96,7 +106,7 @@ impl Call {
         if self.reading == Reading::Watching {
             return timeout(HOLD_TIME, self.exchange(client)).await.unwrap_or(Ok(Response::empty(Outcome::Served)));
         }
-        timeout(HANG_LIMIT, self.exchange(client)).await.context("the response hangs")?
+        timeout(HANG_LIMIT, self.exchange(client)).await.context(Incomplete("hangs"))?
     }
 
     async fn exchange(&self, client: Client) -> Result<Response> {
@@ -112,7 +122,7 @@ impl Call {
             if frame.is_err() && self.reading == Reading::Watching {
                 return Ok(Response::empty(Outcome::Unavailable));
             }
-            match frame.context("the response broke off while its client was reading")?.into_data() {
+            match frame.context(Incomplete("broke off while its client was reading"))?.into_data() {
                 Ok(data) if body.len() < KEPT_BYTES => body.extend_from_slice(&data),
                 Ok(_) if self.reading == Reading::Stalling => {
                     sleep(HOLD_TIME).await;
@@ -141,7 +151,7 @@ impl Call {
                 bail!("refused after the response had begun: {message}")
             }
             // The protocols tell a full store from a busy master only by the message.
-            Code::ResourceExhausted if message.contains("space exceeded") || message.contains("budget") => {
+            Code::ResourceExhausted if message.contains("space exceeded") || message.contains("refuses writes") => {
                 Outcome::Full
             }
             Code::ResourceExhausted => Outcome::Throttled,

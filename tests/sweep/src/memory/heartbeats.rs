@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use api_json::{Value, json};
 use api_kinds::path::items;
 use http::Method;
 use tests_e2e::Client;
 
-use super::call::{Call, Outcome};
+use super::call::{Call, Incomplete, Outcome};
 use super::clients::Clients;
 use super::masters::{Masters, SIMULATED_NODES, VOTERS};
 use super::objects::LABEL;
@@ -34,8 +34,11 @@ pub(super) async fn send(masters: &Masters) -> Result<()> {
             tokio::time::sleep(INTERVAL).await;
             let Ok(client) = Client::connect(masters.cluster.api(master), &credentials).await else { continue };
             for call in calls() {
-                // The round may kill this master during a response.
-                let Ok(response) = call.send(client.clone()).await else { continue };
+                let response = match call.send(client.clone()).await {
+                    // The round may kill or pause this master during a response.
+                    Err(error) if error.is::<Incomplete>() => continue,
+                    result => result.context("a node's heartbeat")?,
+                };
                 let is_refused = matches!(response.outcome, Outcome::Full | Outcome::Throttled | Outcome::Rejected);
                 ensure!(!is_refused, "m{} refused a node's heartbeat: {:.300}", master + 1, response.text());
             }

@@ -365,9 +365,10 @@ impl<'a> Round<'a> {
         // The fixtures and the cluster's own objects take less than this.
         let empty_bytes = self.masters.gauge(STORE_BUDGET).await? / 10;
         let mut size_bytes = self.masters.gauge(STORE_SIZE).await?;
+        let mut deletions = deletions.iter().cycle();
         while size_bytes > empty_bytes {
             size_bytes = until("the store shrinks", async || {
-                for deletion in &deletions {
+                if let Some(deletion) = deletions.next() {
                     self.clients.send(ADMIN, master, deletion).await?;
                 }
                 Ok(Some(self.masters.gauge(STORE_SIZE).await?).filter(|current| *current < size_bytes))
