@@ -363,13 +363,21 @@ class Volumes(Case):
     def test_a_claim_keeps_its_data_until_it_is_deleted(self):
         claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
         nodes.call("POST", "persistentvolumeclaims", {"metadata": {"name": "data"}, "spec": claim})
+        self.start("binder", container("true"), until=in_phase("Succeeded"), nodeName=None, restartPolicy="Never",
+                   volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}])
         for name in ("writer", "reader"):
             self.start(name, container("hostname >>/v/f; cat /v/f", volumeMounts=[mount("v")]), until=in_phase("Succeeded"),
                        nodeName=None, restartPolicy="Never", securityContext={"runAsUser": 7},
                        volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}])
         self.assertEqual(nodes.get("pods/reader/log"), "writer\nreader\n")
         [folder] = nodes.folder.glob("n?/var/lib/kubelet/local-volumes/*")
-        self.kubectl("delete", "pod/writer", "pod/reader", "pvc/data")
+        away = folder.rename(folder.with_name("away"))
+        self.start("late", container("cat /v/f", volumeMounts=[mount("v")]), nodeName=None, restartPolicy="Never",
+                   until=lambda found: "Creating the directory releases" in str(found["status"]),
+                   volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}])
+        away.rename(folder)
+        nodes.until("pods/late", in_phase("Succeeded"))
+        self.kubectl("delete", "pod/binder", "pod/writer", "pod/reader", "pod/late", "pvc/data")
         node, note = f"/api/v1/nodes/{folder.relative_to(nodes.folder).parts[0]}", f"released.trireme.io/{folder.name}"
         nodes.until(node, lambda found: note in found["metadata"]["annotations"])
         self.assertTrue(folder.exists())

@@ -215,6 +215,8 @@ fn every_command_block_is_run_by_a_test() {
                 "sh" => {
                     let runs = FROM_THE_START.iter().chain(WITH_A_CLUSTER).any(|known| page == *known)
                         || ["docker", "systemd"].iter().any(|need| block.needs(need));
+                    // operations/administration/undo.rs runs this page, and compares its output.
+                    let runs = runs || page == "docs/operate/wrong-deletion.md";
                     // tests/store/import runs this page beside a stock control plane.
                     let runs = runs || page == "docs/operate/import.md";
                     assert!(runs, "{at}: no test runs the blocks of this page");
@@ -225,6 +227,8 @@ fn every_command_block_is_run_by_a_test() {
                             "docker" => page == pages::CONTAINERS,
                             // tests/machines/test_node.py has these commands, with an image that is made there.
                             "containers" => page == "docs/start/local.md",
+                            // tests/machines/lifecycle/test_volume_backups.py runs these.
+                            "systemd" if page == "docs/operate/volume-backups.md" => true,
                             "systemd" => WITH_SYSTEMD.iter().chain(&REPAIRS).any(|known| page == *known),
                             need => known.contains(&need),
                         };
