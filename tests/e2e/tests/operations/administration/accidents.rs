@@ -12,7 +12,7 @@ use tests_e2e::cluster::binary;
 
 use super::{Running, Shell, eventually};
 
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/operations/administration/accidents.sh");
+pub(super) const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/operations/administration/accidents.sh");
 /// Functions of the script.
 const KNOWN: &[&str] = &[
     "pruned_namespace",
@@ -29,6 +29,7 @@ const KNOWN: &[&str] = &[
     "admission_is_not_back",
     "leaked_password",
     "large_plan",
+    "scaled_ledger",
 ];
 /// A random accident is a few of these.
 const MISTAKES: &[&str] = &[
@@ -44,6 +45,16 @@ const MISTAKES: &[&str] = &[
     "k delete secret/login; k create secret generic login --from-literal=password=new",
     "k label configmap/settings wrong=yes; k create configmap extra",
 ];
+/// It begins with a few of these, which concern the operator of `operator.sh`.
+const OPERATOR_MISTAKES: &[&str] = &[
+    "scale_ledger 1",
+    "scale_ledger 0",
+    "run_hook 2",
+    "rotate_snapshots",
+    "k delete pvc/shard-1",
+    "k delete ledger/main",
+];
+const SNAPSHOTS: &str = "volumesnapshots.snapshot.storage.k8s.io";
 
 #[test]
 fn known_accidents_end_as_the_person_wanted() -> Result<()> {
@@ -71,7 +82,8 @@ fn an_interrupted_undo_of_a_random_accident_converges() -> Result<()> {
 
 /// What users have set, and the volume of each claim.
 fn state(shell: &Shell, namespace: &str) -> Result<Value> {
-    let list = shell.json(&format!("kubectl -n {namespace} get sts,deployments,configmaps,secrets,pvc -o json"))?;
+    let list =
+        shell.json(&format!("kubectl -n {namespace} get sts,deployments,configmaps,secrets,pvc,ledgers -o json"))?;
     let describe = |object: &Value| {
         let meta = &object["metadata"];
         json!([
@@ -92,9 +104,18 @@ fn random_accident(shell: &Shell, seed: u64) -> Result<()> {
     let mut random = StdRng::seed_from_u64(seed);
     let namespace = format!("shop-{seed}");
     shell.run(&format!("{SCRIPT} {namespace} shop"))?;
+    let script = format!("CONTINUE=1 {SCRIPT} {namespace}");
+    shell.run(&format!("{script} ledger"))?;
+    // The operator acts between all other steps. Its writes fail in a namespace that is being deleted.
+    let operate = || shell.run(&format!("{script} operate 2>/dev/null || true"));
     let before = state(shell, &namespace)?;
     let moment = shell.revision()?;
     let mut story = String::new();
+    for _ in 0..random.random_range(1..=3) {
+        let mistake = OPERATOR_MISTAKES[random.random_range(0..OPERATOR_MISTAKES.len())];
+        story += &shell.run(&format!("echo {mistake}; {script} {mistake} 2>/dev/null || true"))?;
+        story += &operate()?;
+    }
     for _ in 0..random.random_range(1..=3) {
         let mistake = MISTAKES[random.random_range(0..MISTAKES.len())];
         // An earlier mistake may have deleted the object.
@@ -106,7 +127,7 @@ fn random_accident(shell: &Shell, seed: u64) -> Result<()> {
         true => format!("--to {moment}"),
         false => format!("--user admin --since {}", moment.parse::<u64>()? + 1),
     };
-    let undo = format!("undo --yes -n {namespace} {choice}");
+    let mut undo = format!("undo --yes -n {namespace} {choice}");
     for _ in 0..random.random_range(0..4) {
         let mut command = Command::new(binary());
         command.args(undo.split(' ')).env("KUBECONFIG", shell.cluster.dir().join("kubeconfig"));
@@ -115,13 +136,26 @@ fn random_accident(shell: &Shell, seed: u64) -> Result<()> {
         let lines = BufReader::new(killed.0.stdout.as_mut().context("a pipe")?).lines().map_while(Result::ok);
         lines.filter(|line| !line.starts_with(' ')).nth(random.random_range(1..5));
         std::thread::sleep(Duration::from_millis(random.random_range(0..30)));
+        drop(killed);
+        story += &operate()?;
     }
-    story += &shell.run(&format!("trireme {undo}")).context(story.clone())?;
+    let mut outcome = shell.run(&format!("trireme {undo}"));
+    // A snapshot that went with its owner or its namespace is lost, and the user has to accept that.
+    if outcome.as_ref().is_err_and(|said| said.to_string().contains(&format!("--exclude {SNAPSHOTS}"))) {
+        undo += &format!(" --exclude {SNAPSHOTS}");
+        outcome = shell.run(&format!("trireme {undo}"));
+    }
+    story += &outcome.context(story.clone())?;
+    shell.run(&format!("{script} operate"))?;
     eventually(|| {
         let after = state(shell, &namespace)?;
         ensure!(after == before, "{story}{undo}\nbefore: {before}\nafter:  {after}");
         Ok(())
     })?;
     shell.says(&format!("trireme {undo}"), &["There is nothing to do"]);
+    for kind in [SNAPSHOTS, "jobs"] {
+        let writes = shell.says(&format!("trireme history -n {namespace} {kind} --brief"), &["created"]);
+        ensure!(!writes.contains("trireme-undo/"), "{story}{undo} wrote {kind}:\n{writes}");
+    }
     Ok(())
 }

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Accidents and their undos, for accidents.rs. Usage: accidents.sh NAMESPACE FUNCTION [ARGUMENT...]
+# With CONTINUE=1 it acts in the namespace of an earlier call.
 # Most are from public reports; their addresses are below github.com. Commands play the parts of operators.
 set -euxo pipefail
 ns=$1
@@ -79,6 +80,7 @@ storage_in_use() {
 
 scaled_database() {
     database 1
+    soon is "pv/$volume" '.metadata.annotations.trireme\.io/mounted' true
     k scale sts/db --replicas=0
     soon gone "pv/$volume"
     undo sts/db
@@ -265,5 +267,8 @@ shop() {
     soon is deployment/web .status.readyReplicas 1
 }
 
-k create namespace "$ns"
+# shellcheck source=/dev/null
+. "$(dirname "$0")/operator.sh"
+
+[ "${CONTINUE:-}" ] || k create namespace "$ns"
 "${@:2}"

@@ -349,3 +349,59 @@ fn a_flood_of_writes_costs_only_its_own_history() -> Result<()> {
     assert_eq!(shell.json("kubectl get --raw '/trireme/v1/history?namespace=tenant&group=apps'")?["items"], json!([]));
     Ok(())
 }
+
+#[test]
+fn the_wrong_deletion_procedure_prints_what_it_shows() -> Result<()> {
+    if tests_skip::lacks(&["kubectl"]) {
+        return Ok(());
+    }
+    let shell = Shell::of(Cluster::with_variables(1, 1, &[("TRIREME_HISTORY_EXCLUDE", "events,podtemplates")])?)?;
+    let mut said = String::new();
+    for block in tests_e2e::pages::blocks("docs/operate/wrong-deletion.md") {
+        if block.language == "sh" {
+            said = shell.run(&block.text)?;
+            continue;
+        }
+        let mut rest = said.as_str();
+        for part in block.text.split(['…', '\n']) {
+            (_, rest) = rest.split_once(part).unwrap_or_else(|| panic!("line {}: no {part:?} in:\n{said}", block.line));
+        }
+    }
+    ensure!(said.contains("no history is kept of podtemplates,"), "{said}");
+    Ok(())
+}
+
+#[test]
+fn a_restore_without_secrets_deletes_no_volume() -> Result<()> {
+    if tests_skip::lacks(&["kubectl"]) {
+        return Ok(());
+    }
+    for encrypted in ["*.example.com", "persistentvolumeclaims"] {
+        let config = tempfile::NamedTempFile::new()?;
+        let entry = json!({"resources": [encrypted], "providers": [{"aesgcm": {}}]});
+        std::fs::write(&config, json!({"kind": "EncryptionConfiguration", "resources": [entry]}).to_string())?;
+        let variables = [("TRIREME_ENCRYPTION_PROVIDER_CONFIG", &*config.path().to_string_lossy())];
+        let lost = Shell::of(Cluster::with_variables(1, 1, &variables)?)?;
+        lost.run(&format!("{} shop ledger; trireme snapshot save saved.backup --dir .", accidents::SCRIPT))?;
+        let volumes = "kubectl get pv -o 'jsonpath={..metadata.name} {..claimRef.name} {..deletionTimestamp}'";
+        let before = lost.run(volumes)?;
+
+        let restored = Shell::of(Cluster::from(1, 1, |directory, port| {
+            let flags = format!("--dir {} --base-port {port} --masters 1 --nodes 1", directory.display());
+            lost.says(&format!("trireme snapshot restore saved.backup --without-secrets {flags}"), &[" is kept "]);
+            Ok(())
+        })?)?;
+        if encrypted == "persistentvolumeclaims" {
+            restored.until(&format!("CONTINUE=1 {} shop operate", accidents::SCRIPT))?;
+        } else {
+            assert_eq!(
+                restored.run("kubectl -n shop get pvc,volumesnapshots -o 'jsonpath={..ownerReferences[*]}'")?,
+                ""
+            );
+        }
+        restored
+            .run("kubectl -n shop wait pvc/shard-0 pvc/shard-1 '--for=jsonpath={.status.phase}=Bound' --timeout=90s")?;
+        assert_eq!(restored.run(volumes)?, before);
+    }
+    Ok(())
+}
