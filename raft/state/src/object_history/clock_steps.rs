@@ -4,8 +4,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::rows::{self, CLOCK_STEPS, Rows, Unreadable};
-use super::{Change, Operation, Replaced};
 use crate::Revision;
 
 /// A step back in time.
@@ -17,27 +15,9 @@ pub struct ClockStep {
     pub(super) to_ms: i64,
 }
 
-/// The steps between consecutive changes.
-pub(super) fn between(changes: &[(Change, Replaced)]) -> Vec<ClockStep> {
-    let timed = changes.iter().map(|(change, _)| change).filter(|change| change.operation != Operation::Purged);
-    let pairs = timed.clone().zip(timed.skip(1));
-    let steps =
-        pairs.map(|(last, next)| ClockStep { revision: next.revision, from_ms: last.time_ms, to_ms: next.time_ms });
+/// The steps between consecutive changes, which are given by revision and time.
+pub(super) fn between(changes: impl Iterator<Item = (Revision, i64)> + Clone) -> Vec<ClockStep> {
+    let pairs = changes.clone().zip(changes.skip(1));
+    let steps = pairs.map(|((_, from_ms), (revision, to_ms))| ClockStep { revision, from_ms, to_ms });
     steps.filter(|step| step.to_ms < step.from_ms).collect()
-}
-
-/// The first step above a revision that goes back across a time.
-pub(super) fn next_across(
-    rows: &mut dyn Rows,
-    mut after: Revision,
-    time_ms: i64,
-) -> Result<Option<ClockStep>, Unreadable> {
-    while let Some((revision, value)) = rows::seek_revision(rows, &rows::index_key(CLOCK_STEPS, b"", after + 1))? {
-        let step: ClockStep = rows::decode(value)?;
-        if (step.to_ms..step.from_ms).contains(&time_ms) {
-            return Ok(Some(step));
-        }
-        after = revision;
-    }
-    Ok(None)
 }

@@ -140,7 +140,9 @@ impl HistoryDelta {
     pub fn restored(changes: &[(Change, Replaced)]) -> Self {
         let mut by_namespace = NamespaceIndex::default();
         changes.iter().for_each(|(change, _)| by_namespace.add(change));
-        Self { changes: changes.to_vec(), by_namespace, clock_steps: clock_steps::between(changes), ..Self::default() }
+        let timed = changes.iter().filter(|(change, _)| change.operation != Operation::Purged);
+        let clock_steps = clock_steps::between(timed.map(|(change, _)| (change.revision, change.time_ms)));
+        Self { changes: changes.to_vec(), by_namespace, clock_steps, ..Self::default() }
     }
 
     /// Whether there is nothing to write.

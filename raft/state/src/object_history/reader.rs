@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::chain::Chain;
 use super::namespace_index::first_in_row;
 use super::rows::{self, BY_KEY, BY_NAMESPACE, Rows, Unreadable, index_key, seek_revision};
-use super::{Change, Coverage, Operation, Progress, Replaced, clock_steps, namespace_of};
+use super::{Change, Coverage, Operation, Progress, Replaced, namespace_of};
 use crate::Revision;
 use crate::entry::Entry;
 use crate::keyring::Keyring;
@@ -189,7 +189,7 @@ impl<'a> HistoryReader<'a> {
         while passes.len() < PASSES_MAX {
             // A step directly above the floor leaves the first range empty.
             let known = if passes.is_empty() { after } else { after + 1 };
-            let step = clock_steps::next_across(self.rows, known, time_ms)?.filter(|step| step.revision <= newest);
+            let step = rows::next_step_across(self.rows, known, time_ms)?.filter(|step| step.revision <= newest);
             let through = step.map_or(newest, |step| step.revision - 1);
             let last =
                 self.last_change_where(after, |change| change.revision <= through && change.time_ms <= time_ms)?;

@@ -14,6 +14,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::clock_steps::ClockStep;
 use super::{Change, Coverage, HistoryDelta, Operation, Progress, Replaced, has_heartbeats};
 use crate::Revision;
 use crate::version_record::{RevisionKey, VersionRecord};
@@ -21,7 +22,7 @@ use crate::version_record::{RevisionKey, VersionRecord};
 pub(super) const CHANGES: u8 = b'c';
 pub(super) const BY_KEY: u8 = b'k';
 pub(super) const BY_NAMESPACE: u8 = b'n';
-pub(super) const CLOCK_STEPS: u8 = b't';
+const CLOCK_STEPS: u8 = b't';
 const INDEXED: &[u8] = b"i";
 const PROGRESS: &[u8] = b"p";
 /// The key of the [`Coverage`].
@@ -129,6 +130,22 @@ pub(super) fn row_of(rows: &mut dyn Rows, revision: Revision) -> Result<&[u8], U
 /// The first change from a revision on.
 pub(super) fn change_from(rows: &mut dyn Rows, first: Revision) -> Result<Option<Change>, Unreadable> {
     seek_revision(rows, &change_key(first))?.map(|(_, value)| decode(value)).transpose()
+}
+
+/// The first step above a revision that goes back across a time.
+pub(super) fn next_step_across(
+    rows: &mut dyn Rows,
+    mut after: Revision,
+    time_ms: i64,
+) -> Result<Option<ClockStep>, Unreadable> {
+    while let Some((revision, value)) = seek_revision(rows, &index_key(CLOCK_STEPS, b"", after + 1))? {
+        let step: ClockStep = decode(value)?;
+        if (step.to_ms..step.from_ms).contains(&time_ms) {
+            return Ok(Some(step));
+        }
+        after = revision;
+    }
+    Ok(None)
 }
 
 /// The first revision that the index by namespace may lack.

@@ -91,7 +91,7 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
             _ => say!("{} serves.", installation.name),
         }
         if installation.is_master {
-            kms::print_check(&steps, &installation).await?;
+            kms::print_check(&steps, master::access(vec![installation.api().to_string()])?).await?;
         }
         Ok(())
     })

@@ -15,8 +15,7 @@ use trireme_pki::keyring::Keyring;
 use trireme_process::clock::now_us;
 use trireme_process::say;
 
-use crate::layout::{Installation, SERVER_SETTINGS, TLS};
-use crate::master;
+use crate::layout::{SERVER_SETTINGS, TLS};
 use crate::steps::{Steps, wait_until};
 
 /// How long an installation waits for the plugin: a static pod starts only with the node, and has to pull its image.
@@ -36,9 +35,9 @@ pub fn grant_access(steps: &Steps) -> Result<()> {
 }
 
 /// Prints the result of the master's own check of its plugin. A failure is a warning, because the master serves and keeps trying.
-pub async fn print_check(steps: &Steps, installation: &Installation) -> Result<()> {
+pub async fn print_check(steps: &Steps, access: api_kube::Options) -> Result<()> {
     let Some((_, config)) = config() else { return Ok(()) };
-    let client = Client::new(master::access(vec![installation.api().to_string()])?)?;
+    let client = Client::new(access)?;
     let check = async || {
         let report: MasterReport = api_json::from_value(client.get(report::PATH).await?)?;
         report.kms_error.map_or(Ok(()), |error| Err(anyhow!(error)))
