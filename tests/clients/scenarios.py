@@ -102,13 +102,14 @@ class Scenarios(unittest.TestCase):
     def wait_for_candidates(self, count: int) -> None:
         wait_for(f"{count} candidates", lambda: len(run("etcdctl", "get", "--prefix", "--keys-only", f"{self.name}/").split()) == count)
 
-    def test_a_write_without_a_connection_is_not_sent(self) -> None:
+    def test_a_call_without_a_connection_is_not_sent(self) -> None:
         closed = self.enterContext(socket.socket())
         closed.bind(("127.0.0.1", 0))
         silent = self.enterContext(socket.create_server(("127.0.0.1", 0)))
         for port in (closed, silent):
             client = self.client(TRIREME_MASTERS=f"127.0.0.1:{port.getsockname()[1]}")
-            self.assertEqual(client("put", self.name, timeout=SHORT_SECONDS), "not-sent")
+            for command in ("put", "version", "leader"):
+                self.assertEqual(client(command, self.name, timeout=SHORT_SECONDS), "not-sent", command)
 
     def test_a_wrong_ca_fails_calls_and_watches_at_once(self) -> None:
         ca = run("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-keyout", "other.key", "-subj", "/CN=other")
@@ -204,6 +205,25 @@ class Scenarios(unittest.TestCase):
         self.assertEqual([holder("alive"), holder("wait")], ["false", "ok"])
         proxy.requests.set()
         self.assertEqual([holder("guarded-put", self.name), holder("alive")], ["false", "false"])
+
+    def test_a_cut_off_wait_or_release_ends_with_its_session(self) -> None:
+        for command, expected in (("lock", "session-ended"), ("release", "ok")):
+            client, proxy = self.behind_proxy(5)
+            client("lock", self.name + command)
+            proxy.requests.clear()
+            self.assertEqual(client(command, self.name, timeout=ENDLESS_SECONDS), expected)
+
+    def test_lists_with_short_timeouts_leave_a_silent_master(self) -> None:
+        proxy = Proxy(FRONT_DOOR_PORT)
+        masters = ",".join(members("apiAddress"))
+        client = self.client(KUBECONFIG=save(kubeconfig({"proxy-url": proxy.url})), TRIREME_MASTERS=masters)
+        self.assertEqual(client("leader", self.name), "none")
+        tunnels = proxy.tunnels
+        proxy.responses.clear()
+        # Together they end before a ping would find the silence.
+        for _ in range(4):
+            client("leader", self.name, timeout=SHORT_SECONDS)
+        self.assertGreater(proxy.tunnels, tunnels)
 
     def test_a_paused_master_ends_no_session_of_5_s(self) -> None:
         sessions = [self.session(5, TRIREME_MASTERS=masters) for masters in ["", ",".join(members("apiAddress"))] * 3]

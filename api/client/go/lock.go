@@ -92,14 +92,17 @@ func (l *Lock) Guard() *pb.Compare {
 	return &pb.Compare{Keys: &pb.KeyRange{Start: []byte(l.key)}, Operand: &pb.Compare_CreateRevision{CreateRevision: int64(l.token)}}
 }
 
-// Release releases the lock. After an error the session keeps trying in the background.
+// Release releases the lock. After an error the session keeps trying in the background. The end of the session
+// releases the lock too, and ends this call.
 func (l *Lock) Release(ctx context.Context) error {
-	if !l.session.IsAlive() {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(l.session.ctx, cancel)()
+
+	err := l.dequeue(ctx)
+	if err == nil || !l.session.IsAlive() {
 		return nil
 	}
-	err := l.dequeue(ctx)
-	if err != nil {
-		go l.session.retry(l.dequeue)
-	}
+	go l.session.retry(l.dequeue)
 	return err
 }

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"iter"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -14,14 +16,19 @@ import (
 	pb "trireme/client/triremev1"
 )
 
+// The one stream that ends by itself. Unlike a watch, it is silent only if its master is.
+const listMethod = "Store/List"
+
 // resume opens a stream again until consume returns nil or a lasting error. consume keeps the position in the request.
 func (c *Client) resume(ctx context.Context, method string, request any, consume func(grpc.ClientStream) error) error {
 	trust := trustCheck{masters: len(c.config.Masters)}
+	wasSent := false
 	for {
 		attempt, conn, err := c.prepare(ctx)
 		if err != nil {
 			return err
 		}
+		begun := time.Now()
 		attempt, end := context.WithCancel(attempt)
 		var trailer metadata.MD
 		stream, err := conn.NewStream(attempt, &grpc.StreamDesc{ServerStreams: true}, "/trireme.v1."+method)
@@ -34,10 +41,22 @@ func (c *Client) resume(ctx context.Context, method string, request any, consume
 			}
 		}
 		end()
+		wasSent = wasSent || stream != nil
+
 		if err != nil && hasEnded(ctx) {
-			return contextError(ctx, err)
+			err = contextError(ctx, err)
+			if method == listMethod && ctx.Err() == context.DeadlineExceeded {
+				if conn.noteSilence(begun) >= silenceLimit {
+					c.failOver(conn)
+				}
+				if !wasSent {
+					return fmt.Errorf("%w: %w", ErrNotSent, err)
+				}
+			}
+			return err
 		}
 		if err == nil || !errors.Is(err, io.EOF) && !isTransient(err, trailer) {
+			conn.silentSince.Store(nil)
 			return err
 		}
 		c.failOver(conn)
@@ -60,7 +79,10 @@ func (c *Client) List(ctx context.Context, prefix string) (entries []*pb.Entry, 
 }
 
 func (c *Client) list(ctx context.Context, prefix string) (entries []*pb.Entry, revision uint64, err error) {
-	err = c.resume(ctx, "Store/List", &pb.ListRequest{Keys: withPrefix(prefix)}, func(stream grpc.ClientStream) error {
+	if hasEnded(ctx) {
+		return nil, 0, contextError(ctx, nil)
+	}
+	err = c.resume(ctx, listMethod, &pb.ListRequest{Keys: withPrefix(prefix)}, func(stream grpc.ClientStream) error {
 		entries = nil
 		for {
 			var page pb.ListResponse

@@ -77,7 +77,7 @@ pub(crate) struct Delivery(Arc<OnceLock<bool>>);
 
 impl Delivery {
     /// Whether the message may be sent.
-    fn begin(&self) -> bool {
+    pub(crate) fn begin(&self) -> bool {
         *self.0.get_or_init(|| true)
     }
 

@@ -131,12 +131,13 @@ impl Lock {
         }
     }
 
-    /// Releases the lock.
+    /// Releases the lock. The end of the session releases it too, and ends this call.
     ///
     /// # Errors
     /// A write's. The session then keeps trying in the background.
     pub async fn release(mut self) -> Result<(), Error> {
-        if self.candidate.session.is_alive() { self.candidate.dequeue().await } else { Ok(()) }
+        let session = self.candidate.session.clone();
+        session.while_alive(Box::pin(self.candidate.dequeue())).await.unwrap_or(Ok(()))
     }
 }
 

@@ -19,6 +19,8 @@ use crate::{Config, Error};
 const SILENCE_LIMIT: Duration = Duration::from_secs(1);
 /// A call for a lease has time for this many attempts: two silent masters of five, an election, and a success.
 const LEASE_ATTEMPTS: u32 = 4;
+/// A year. The clock and gRPC's header cannot hold `Duration::MAX`.
+const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// What stands for the words of a silent master.
 const NO_RESPONSE: &str = "it has not answered";
 /// The first pause once every master has failed; doubles with each round.
@@ -72,6 +74,8 @@ pub(crate) struct Masters {
     /// Which of them is in use; counts up, modulo their number.
     current: Arc<AtomicUsize>,
     pub(crate) timeout: Duration,
+    /// Whether that comes from [`Client::with_timeout`]. Programs rely on [`Error::Unreachable`] after [`Options::deadline`].
+    is_callers_timeout: bool,
     /// Of the first attempt. It doubles when all masters were silent, so that slow calls end too.
     attempt_limit: Duration,
     request_id: Option<AsciiMetadataValue>,
@@ -118,7 +122,8 @@ impl Client {
             // Clients begin at different masters, so that they share the load.
             current: Arc::new(AtomicUsize::new(rand::rng().random_range(0..channels.len()))),
             channels: channels.into(),
-            timeout: config.options.deadline,
+            timeout: config.options.deadline.min(TIMEOUT_MAX),
+            is_callers_timeout: false,
             attempt_limit: Duration::MAX,
             request_id: None,
             token: config.token.clone(),
@@ -129,7 +134,8 @@ impl Client {
     /// A client on the same connections, whose calls have this timeout.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
-        Self { masters: Arc::new(Masters { timeout, ..Masters::clone(&self.masters) }) }
+        let timeout = timeout.min(TIMEOUT_MAX);
+        Self { masters: Arc::new(Masters { timeout, is_callers_timeout: true, ..Masters::clone(&self.masters) }) }
     }
 
     /// A client on the same connections for one write, which has this id; a random one if it is empty. After
@@ -191,6 +197,10 @@ impl Masters {
         Instant::now() + self.timeout
     }
 
+    fn timeout_error(&self, message: String) -> Error {
+        if self.is_callers_timeout { Error::TimedOut(message) } else { Error::Unreachable(message) }
+    }
+
     /// A request with the bearer token.
     pub(crate) fn request<M>(&self, message: M) -> Result<Request<M>, Status> {
         let mut request = Request::new(message);
@@ -219,7 +229,7 @@ impl Masters {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         if self.timeout.is_zero() {
-            return Err(Error::TimedOut("the timeout passed before the call".to_owned()));
+            return Err(self.timeout_error("the timeout passed before the call".to_owned()));
         }
         let until = self.until();
         let mut backoff = Backoff::of(self);
@@ -269,7 +279,7 @@ impl Masters {
                 self.fail_over(number);
                 attempts.may_be_applied |= retry == RetryPolicy::WithId && !was_not_applied(&status);
             } else if attempts.may_be_applied && is_inconclusive(&status) {
-                return Err(attempts.error(status));
+                return Err(attempts.error(status, self));
             } else if retry == RetryPolicy::WithId && status.code() == Code::Unimplemented && self.request_id.is_none()
             {
                 retry = RetryPolicy::IfNotApplied;
@@ -283,7 +293,7 @@ impl Masters {
             }
             let pause = backoff.next();
             if Instant::now() + pause >= until {
-                return Err(attempts.error(status));
+                return Err(attempts.error(status, self));
             }
             tokio::time::sleep(pause).await;
         }
@@ -299,14 +309,14 @@ struct Attempts {
 }
 
 impl Attempts {
-    fn error(&self, last: Status) -> Error {
+    fn error(&self, last: Status, masters: &Masters) -> Error {
         let message = last.message().to_owned();
         if self.may_be_applied {
             Error::OutcomeUnknown(message)
         } else if !self.was_sent {
             Error::Unreachable(message)
         } else if last.source_is_transport() {
-            Error::TimedOut(message)
+            masters.timeout_error(message)
         } else {
             Error::Refused(Box::new(last))
         }
@@ -489,6 +499,22 @@ mod tests {
         assert!(matches!(client.put("a", "").await, Err(Error::Unreachable(_))));
         assert!(matches!(client.with_timeout(Duration::ZERO).put("a", "").await, Err(Error::TimedOut(_))));
         assert!(matches!(client.with_request_id("é"), Err(Error::Setup(_))));
+    }
+
+    #[tokio::test]
+    async fn only_the_callers_own_timeout_is_timed_out() {
+        let deadline = Duration::from_millis(10);
+        let client = Client::new(&Options { masters: vec!["127.0.0.1:1".to_owned()], tls: None, deadline }).unwrap();
+        let unanswered = |_, request: Request<()>| {
+            assert!(request.extensions().get::<Delivery>().unwrap().begin());
+            std::future::pending::<Result<Response<()>, Status>>()
+        };
+        let read = async |client: &Client| client.masters.call(RetryPolicy::Always, (), unanswered).await;
+        assert!(matches!(read(&client).await, Err(Error::Unreachable(_))));
+        assert!(matches!(read(&client.with_timeout(deadline)).await, Err(Error::TimedOut(_))));
+
+        let endless = client.with_timeout(Duration::MAX);
+        endless.masters.call(RetryPolicy::Always, (), |_, _| async { Ok(Response::new(())) }).await.unwrap();
     }
 
     #[tokio::test]

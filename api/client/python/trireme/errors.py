@@ -23,6 +23,12 @@ class LocalError(grpc.RpcError):
     def details(self) -> str:
         return str(self)
 
+    def debug_error_string(self) -> str:
+        return str(self)
+
+    def initial_metadata(self) -> tuple[()]:
+        return ()
+
     def trailing_metadata(self) -> tuple[()]:
         return ()
 

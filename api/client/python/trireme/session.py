@@ -7,7 +7,7 @@ import uuid
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
-from typing import Self
+from typing import Self, TypeVar
 
 import grpc
 
@@ -17,6 +17,7 @@ from .connection import PAUSE_SECONDS
 from .errors import Cancelled, LockLost, OutcomeUnknown, SessionEnded, TimedOut
 from .v1 import store_pb2 as store
 
+T = TypeVar("T")
 # Two thirds of the TTL remain for a renewal to find a master that serves.
 RENEWALS_PER_TTL = 3
 # An OSError comes from a token's file.
@@ -93,7 +94,7 @@ class Session:
         enqueue = partial(self._client.txn, request_id, then=[{"put": {"key": key, "value": encoded(value), "lease": self.lease}}])
         dequeue = partial(self._client.delete, key)
         try:
-            revision = enqueue(timeout=timeout).revision
+            revision = self._write_while_alive(enqueue, timeout).revision
         except grpc.RpcError as error:
             if is_lease_gone(error):
                 self._ended.cancel()
@@ -116,7 +117,7 @@ class Session:
     def _wait_until_first(self, name: str | bytes, key: bytes, revision: int, deadline: float | None) -> "Lock":
         with self._client.observe(name) as leaders, self._ended.register(leaders.close), ExitStack() as cleanup:
             if deadline is not None:
-                timer = threading.Timer(deadline - time.monotonic(), leaders.close)
+                timer = threading.Timer(min(deadline - time.monotonic(), threading.TIMEOUT_MAX), leaders.close)
                 cleanup.callback(timer.cancel)
                 timer.start()
             for leader in leaders:
@@ -132,13 +133,30 @@ class Session:
         raise Cancelled("the client is closed")
 
     def _release(self, key: bytes, timeout: float | None) -> None:
-        if not self.is_alive():
-            return
         try:
-            self._client.delete(key, timeout=timeout)
+            with suppress(SessionEnded):
+                self._write_while_alive(partial(self._client.delete, key), timeout)
         except BaseException:
             self._retry_in_background(partial(self._client.delete, key))
             raise
+
+    def _write_while_alive(self, write: Callable[..., T], timeout: float | None) -> T:
+        """Makes a write that is safe to repeat, in calls that end no later than the session."""
+        deadline = time.monotonic() + (self._client.timeout if timeout is None else timeout)
+        unknown = None
+        while True:
+            self._check_alive()
+            until = min(deadline, self._renewed_at + self._ttl)
+            try:
+                return write(timeout=until - time.monotonic())
+            except FAILURES as error:
+                if isinstance(error, OutcomeUnknown):
+                    unknown = error
+                if until <= time.monotonic() < deadline:
+                    continue
+                if unknown is None or unknown is error:
+                    raise
+                raise unknown from error
 
     def _retry_in_background(self, *steps: Callable[[], object]) -> None:
         """Repeats each step until it succeeds. A forgotten key would block its lock for as long as the session lives."""
@@ -198,5 +216,5 @@ class Lock:
         return store.Compare(keys={"start": self.key}, create_revision=self.token)
 
     def release(self, *, timeout: float | None = None) -> None:
-        """Releases the lock. After an error the session keeps trying in the background."""
+        """Releases the lock, as the end of the session does. After an error the session keeps trying in the background."""
         self._session._release(self.key, timeout)
