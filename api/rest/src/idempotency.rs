@@ -7,6 +7,8 @@
 use std::sync::Arc;
 
 use api_json::{Value, json};
+use api_kinds::Kind;
+use api_kinds::core::namespace::NAMESPACE;
 use axum::extract::Request;
 use axum::response::Response;
 use http::{HeaderValue, Method, StatusCode};
@@ -199,6 +201,15 @@ impl Write<'_> {
             respond(code, subresources::shown_scale(context, &object()?), &[])
         } else if route.verb == "delete" && effect == DELETED {
             delete::response(context, route.name, Deleted::Gone(object()?), &[])
+        } else if effect == DELETED {
+            // The update removed the last finalizer, so its own version was never stored.
+            let mut object = object()?;
+            clear_finalizers(context.kind, &mut object);
+            respond(
+                code,
+                route.form.one(context, codec::encode(context.kind, &object)?.at(revision), api.now_us())?,
+                &[],
+            )
         } else {
             respond(code, route.form.one(context, cached_forms::json(context.kind, &entry), api.now_us())?, &[])
         })
@@ -215,6 +226,15 @@ impl Write<'_> {
             Ok(past) => Ok(past.snapshot.get(key.as_bytes()).cloned()),
             Err(ReadError::Compacted { .. }) => Ok(None),
             Err(error) => Err(Status::from_read_error(&error, None)),
+        }
+    }
+}
+
+fn clear_finalizers(kind: &Kind, object: &mut Value) {
+    let sections: &[&str] = if kind.is(&NAMESPACE) { &["metadata", "spec"] } else { &["metadata"] };
+    for section in sections {
+        if let Some(fields) = object[*section].as_object_mut() {
+            fields.remove("finalizers");
         }
     }
 }

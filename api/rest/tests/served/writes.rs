@@ -264,6 +264,23 @@ async fn the_same_text_applied_again_is_no_write() {
 }
 
 #[tokio::test]
+async fn a_retried_removal_of_the_last_finalizer_shows_none() {
+    let server = Server::new().await;
+    let path = "/api/v1/namespaces/default/configmaps/a";
+    let object = json!({"metadata": {"name": "a", "finalizers": ["example.com/keep"]}});
+    server.post("/api/v1/namespaces/default/configmaps", &object).await.ok();
+    server.send(Method::DELETE, path, &[], String::new()).await.ok();
+
+    let headers = [("content-type", "application/merge-patch+json"), ("idempotency-key", "one")];
+    let patch = || server.send(Method::PATCH, path, &headers, json!({"metadata": {"finalizers": null}}).to_string());
+    let first = patch().await.ok();
+    let retried = patch().await.ok();
+    for field in ["finalizers", "resourceVersion", "uid"] {
+        assert_eq!(retried["metadata"][field], first["metadata"][field], "{field}");
+    }
+}
+
+#[tokio::test]
 async fn request_id_is_ignored_with_a_warning_during_an_upgrade() {
     let first = Server::new().await;
     let server = first
