@@ -37,7 +37,18 @@ impl raft_state::Keyring for Keyring {
     }
 
     fn seal(&self, key: &[u8], json: &[u8], splice_at: u32) -> Payload {
-        let Key { id: key_id, cipher: sealer, .. } = self.active();
+        self.seal_with(self.active(), key, json, splice_at)
+    }
+}
+
+impl Keyring {
+    /// Encrypts with the key that was added last, even if it is not promoted yet.
+    pub fn seal_with_newest(&self, purpose: &[u8], plain: &[u8]) -> Payload {
+        self.seal_with(self.staged().map_or(self.active(), |index| &self.keys[index]), purpose, plain, 0)
+    }
+
+    fn seal_with(&self, sealing: &Key, key: &[u8], json: &[u8], splice_at: u32) -> Payload {
+        let Key { id: key_id, cipher: sealer, .. } = sealing;
         let mut nonce = [0; 12];
         self.random.fill(&mut nonce).expect("the system's randomness does not fail once it has begun");
         let mut buffer = json.to_vec();
