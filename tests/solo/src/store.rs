@@ -81,8 +81,12 @@ pub struct Solo {
 impl Solo {
     /// An empty store that leads and is ready.
     pub fn new() -> Arc<Self> {
+        Self::of(State::new(Arc::new(TestKeyring)))
+    }
+
+    /// The same with a state that was loaded under [`TestKeyring`], as after a restore.
+    pub fn of(state: State) -> Arc<Self> {
         let keyring: Arc<dyn Keyring> = Arc::new(TestKeyring);
-        let state = State::new(keyring.clone());
         let versions = Arc::new(Versions::default());
         let watch_cache = WatchCache::new(state.snapshot(), versions.clone(), keyring);
         let status = StoreStatus {
@@ -92,7 +96,7 @@ impl Solo {
             term: 1,
             leads: true,
             ready: true,
-            revision: 1,
+            revision: state.snapshot().revision(),
             ..StoreStatus::default()
         };
         Arc::new(Self { state: Mutex::new((state, 0)), versions, watch_cache, status: watch::Sender::new(status) })
