@@ -237,7 +237,7 @@ tests:
         alertname: TriremeBackupLagging
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: 'The continuous backup is 1m 30s behind', runbook: 'docs/operate/alerts.md#triremebackuplagging'}
+            exp_annotations: {summary: 'The cluster is restorable only up to 1m 30s ago', runbook: 'docs/operate/alerts.md#triremebackuplagging'}
       - eval_time: 35m
         alertname: TriremePanics
         exp_alerts:

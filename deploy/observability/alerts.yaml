@@ -166,7 +166,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: The continuous backup is {{ $value | humanizeDuration }} behind
+          summary: The cluster is restorable only up to {{ $value | humanizeDuration }} ago
           runbook: docs/operate/alerts.md#triremebackuplagging
       - alert: TriremeBackupOld
         expr: time() - max(trireme_backup_last_success_timestamp_seconds) > 2 * max(trireme_backup_interval_seconds) and max(trireme_backup_interval_seconds) > 0

@@ -22,6 +22,7 @@ find_group() {
     # Real masters: a rollout and a kill, gRPC, etcd's API, undo and restore.
     tests-e2e/e2e/rollout::* | tests-e2e/e2e/grpc::grpc_api_serves_* | \
       tests-e2e/*::trace_covers_a_put_through_etcds_api | tests-e2e/e2e/snapshot::backup_under_load_*) group=first ;;
+    trireme-backup/life/*) group=first ;;
     tests-sim/real/real_worlds_have_no_findings | tests-sim/model/*_that_once_failed_*) group=first ;;
     raft-admission/model_check/* | raft-node/clusters/* | raft-backup/format/* | raft-log/storage/damage::* | server-rule-planner/*)
       group=first ;;

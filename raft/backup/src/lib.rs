@@ -24,8 +24,8 @@ mod write;
 
 pub use contents::{Contents, Keep, RevisionBump, Version};
 pub use error::Error;
-pub use read::{BackupSummary, Reader, is_backup};
-pub use replay::{Replay, RestorePoint};
+pub use read::{BackupSummary, Reader, is_backup, revocations};
+pub use replay::Replay;
 pub use segment::{Segment, SegmentEnd, SegmentWriter};
 pub use spool::Spool;
 pub use write::{Backup, Origin};

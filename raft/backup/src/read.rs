@@ -108,11 +108,9 @@ impl<R: Read> Reader<R> {
     pub fn scan(mut self, keep: Keep, mut visit: impl FnMut(&VersionRecord)) -> Result<Contents, Error> {
         let pb::Header { revision, compacted, epoch, grants, lease_office, .. } = self.header;
         let scalars = Scalars { revision, epoch, compacted, hash: 0, grants, lease_epoch: lease_office };
-        let revocations = self.header.revocations.iter().map(revocation).collect::<Option<_>>();
-        let unknown = || Error::damaged(MAGIC.len() as u64, "a revocation in its header cannot be read");
         let mut contents = Contents {
             scalars,
-            revocations: revocations.ok_or_else(unknown)?,
+            revocations: revocations(&self.header)?,
             lineage: self.lineage(),
             ..Contents::default()
         };
@@ -203,7 +201,16 @@ impl<R: Read> Reader<R> {
     }
 }
 
-pub(crate) fn revocation(message: &pb::Revocation) -> Option<Revocation> {
+/// The revocations in the header of a backup or a segment.
+///
+/// # Errors
+/// When one of them is invalid.
+pub fn revocations(header: &pb::Header) -> Result<Vec<Revocation>, Error> {
+    let all: Option<_> = header.revocations.iter().map(revocation).collect();
+    all.ok_or_else(|| Error::damaged(MAGIC.len() as u64, "a revocation in its header cannot be read"))
+}
+
+fn revocation(message: &pb::Revocation) -> Option<Revocation> {
     let revocation = Revocation::new(RevocationKind::parse(&message.kind)?, &message.name, message.at_us);
     Some(Revocation { kept_key: message.kept_key[..].try_into().ok()?, ..revocation })
 }

@@ -161,6 +161,22 @@ impl Segment {
         }
     }
 
+    /// The revision that the store had at a time within this segment, in microseconds since 1970.
+    pub fn revision_at(&self, time_us: i64) -> Revision {
+        let later = self.records.iter().find(|record| record.time_us > time_us);
+        later.map_or(self.trailer.header.revision, |record| record.entry.mod_revision.saturating_sub(1))
+    }
+
+    /// The counters and revocations at its end.
+    pub fn header(&self) -> &pb::Header {
+        &self.trailer.header
+    }
+
+    /// The master's encrypted files; empty when they are those of the segment before it.
+    pub fn files(&self) -> &Bytes {
+        &self.trailer.files
+    }
+
     /// The name of the segment before it; empty when its writer did not know one.
     pub fn previous(&self) -> &str {
         &self.trailer.previous

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use raft_backup::{
-    Backup, Contents, Error, Keep, Origin, Reader, Replay, RestorePoint, Segment, SegmentEnd, SegmentWriter, etcd,
-};
+use raft_backup::{Backup, Contents, Error, Keep, Origin, Reader, Replay, Segment, SegmentEnd, SegmentWriter, etcd};
 use raft_state::store::Store;
 use raft_state::txn::{Op, Put};
 use raft_state::{
@@ -199,14 +197,14 @@ async fn segment(store: &dyn Store, from: &Snapshot, to: &Snapshot) -> Bytes {
     })
 }
 
-fn replay(base: &Snapshot, segments: &[Bytes], point: RestorePoint) -> Result<Contents, Error> {
-    let mut replay = Replay::new(read(&file(base))?, 0, Bytes::new(), point);
+fn replay(base: &Snapshot, segments: &[Bytes], last: u64) -> Result<Contents, Error> {
+    let mut replay = Replay::new(read(&file(base))?, 0, last);
     for segment in segments {
-        if !replay.is_at_point() {
+        if replay.revision() < last {
             replay.apply(Segment::read(&mut &segment[..])?)?;
         }
     }
-    Ok(replay.finish().0)
+    Ok(replay.finish())
 }
 
 #[tokio::test]
@@ -216,15 +214,15 @@ async fn overlapping_segments_replay_to_every_revision_and_time() {
     for (index, base) in states.iter().enumerate() {
         for wanted in &states[index..] {
             let expected = read(&file(wanted)).unwrap();
-            for point in [RestorePoint::Revision(wanted.revision()), RestorePoint::Time(time_us(wanted.revision()) + 9)]
-            {
-                let found = replay(base, &segments, point).unwrap();
-                assert_eq!(found.versions, expected.versions, "from {index} to {point:?}");
-                assert_eq!((found.scalars.revision, &found.leases), (wanted.revision(), &expected.leases), "{point:?}");
-            }
+            let revision = wanted.revision();
+            let found = replay(base, &segments, revision).unwrap();
+            assert_eq!(found.versions, expected.versions, "from {index} to {revision}");
+            assert_eq!((found.scalars.revision, &found.leases), (revision, &expected.leases));
+            let covering = Segment::read(&mut &segments[usize::from(revision > states[4].revision())][..]).unwrap();
+            assert_eq!(covering.revision_at(time_us(revision) + 9), revision);
         }
     }
-    assert!(replay(&states[1], &segments[1..], RestorePoint::Latest).is_err(), "a gap");
+    assert!(replay(&states[1], &segments[1..], u64::MAX).is_err(), "a gap");
 }
 
 #[tokio::test]
@@ -236,7 +234,7 @@ async fn a_recorded_segment_replays_and_any_damage_is_refused() {
     }
     let recorded = std::fs::read(path).unwrap();
     assert!(!recorded.windows(SECRET.len()).any(|part| part == SECRET.as_bytes()));
-    let found = replay(&states[0], &[recorded.clone().into()], RestorePoint::Latest).unwrap();
+    let found = replay(&states[0], &[recorded.clone().into()], u64::MAX).unwrap();
     assert_eq!(found.versions, read(&file(&states[5])).unwrap().versions);
     for at in 0..recorded.len() {
         let mut altered = recorded.clone();
@@ -254,5 +252,5 @@ async fn backups_and_segments_carry_the_lineage() {
     assert_eq!(read(&file(&states[0])).unwrap().lineage, None);
     assert_eq!(read(&file(&store.snapshot())).unwrap().lineage.as_ref(), Some(&lineage));
     let segments = [segment(&*store, &states[0], &store.snapshot()).await];
-    assert_eq!(replay(&states[0], &segments, RestorePoint::Latest).unwrap().lineage, Some(lineage));
+    assert_eq!(replay(&states[0], &segments, u64::MAX).unwrap().lineage, Some(lineage));
 }

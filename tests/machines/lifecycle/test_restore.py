@@ -181,7 +181,7 @@ class Restore(DatabaseCase):
         shutil.copy(releases[0] if releases else self.machines.folder / "media/trireme", self.machines.folder / "media/earlier")
         self.on("m1", "earlier install --no-node --service-cluster-ip-range=10.77.0.0/16; /media/trireme/trireme install")
         self.on("m1", "kubectl create secret generic db --from-literal=a=b; kubectl create configmap kept")
-        self.passes("m1", f"trireme snapshot restore {BACKUPS} --at=0s --recovery-key=/etc/trireme/tls --dir=/tmp/trial")
+        self.passes("m1", f"trireme snapshot restore {BACKUPS} --at=0s --nearest --recovery-key=/etc/trireme/tls --dir=/tmp/trial")
         before = self.on("m1", "date --utc +%FT%T.%NZ; kubectl delete configmap kept >/dev/null").strip()
         self.wait_for_backup("m1")
         self.on("m1", "systemctl stop trireme-server; mv /var/lib/trireme /var/lib/trireme.old")

@@ -90,6 +90,7 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
             }
             _ => say!("{} serves.", installation.name),
         }
+        Box::pin(backups::verdict::print(&installation)).await;
         if installation.is_master {
             kms::print_check(&steps, master::access(vec![installation.api().to_string()])?).await?;
         }

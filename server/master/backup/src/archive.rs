@@ -3,11 +3,14 @@
 //! Their names begin with a *timeline*: the cluster's id and a random number. Within a timeline a revision always means the same
 //! state. A cluster that is restored, or starts empty under its old id, gets a new timeline, and leaves the old files alone.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use raft_state::Revision;
 
 use crate::name::StoredBackup;
 use crate::target::BackupTarget;
+use crate::transfer::StoredObject;
 
 /// The directory of base backups, below the target.
 pub(crate) const BASES: &str = "continuous";
@@ -27,6 +30,20 @@ pub(crate) struct StoredSegment {
 }
 
 impl StoredSegment {
+    /// The revision is padded, so that a store lists segments in its order.
+    pub(crate) fn name(&self, timeline: &str) -> String {
+        format!("{timeline}-{:016}-{}-{}.changes", self.revision, self.time_us, self.after)
+    }
+
+    /// The segment and its timeline; `None` for another file.
+    fn parse(object: &StoredObject) -> Option<(&str, Self)> {
+        let mut parts = object.name.strip_suffix(".changes")?.rsplitn(4, '-');
+        let after = parts.next()?.parse().ok()?;
+        let time_us = parts.next()?.parse().ok()?;
+        let revision = parts.next()?.parse().ok()?;
+        Some((parts.next()?, Self { revision, time_us, after, bytes: object.bytes }))
+    }
+
     /// Whether a base backup has all that is in it. Leases, revocations and files change without a revision.
     pub(crate) fn is_before(&self, base: &StoredBackup) -> bool {
         // The time of a base backup is rounded up to a second.
@@ -46,48 +63,21 @@ impl Archive {
         Self { timeline, base_target: target.below(BASES), segment_target: target.below(SEGMENTS) }
     }
 
-    /// The revision is padded, so that a store lists segments in its order.
-    pub(crate) fn name(&self, segment: &StoredSegment) -> String {
-        format!("{}-{:016}-{}-{}.changes", self.timeline, segment.revision, segment.time_us, segment.after)
-    }
-
-    /// The base backups, by revision: clocks may go back.
-    pub(crate) async fn bases(&self) -> Result<Vec<StoredBackup>> {
-        let mut bases = self.base_target.list(Some(&self.timeline)).await?;
-        bases.sort_by_key(|base| base.revision);
-        Ok(bases)
-    }
-
-    /// The segments that end at a revision or later, in order.
+    /// The segments that end at a revision or later.
     pub(crate) async fn segments(&self, first: Revision) -> Result<Vec<StoredSegment>> {
         let prefix = format!("{}-", self.timeline);
         let objects = self.segment_target.objects(&prefix, &format!("{prefix}{first:016}")).await?;
-        let parsed = objects.iter().filter_map(|object| {
-            let (revision, rest) = object.name.strip_prefix(&prefix)?.strip_suffix(".changes")?.split_once('-')?;
-            let (time_us, after) = rest.split_once('-')?;
-            Some(StoredSegment {
-                revision: revision.parse().ok()?,
-                time_us: time_us.parse().ok()?,
-                after: after.parse().ok()?,
-                bytes: object.bytes,
-            })
-        });
-        let mut segments: Vec<StoredSegment> = parsed.collect();
-        segments.sort();
-        Ok(segments)
+        Ok(objects.iter().filter_map(StoredSegment::parse).map(|(_, segment)| segment).collect())
     }
 
-    /// The newest base backup with the segments that continue it without a gap; `None` without a base backup.
-    pub(crate) async fn newest_chain(&self) -> Result<Option<Chain>> {
-        let Some(base) = self.bases().await?.pop() else { return Ok(None) };
-        let segments = self.segments(base.revision).await?;
-        let mut chain = Chain { base, segments: Vec::new() };
-        for segment in segments {
-            if segment.after <= chain.revision() && !segment.is_before(&chain.base) {
-                chain.segments.push(segment);
-            }
+    /// All segments at a target, by timeline.
+    pub(crate) async fn all_segments(target: &BackupTarget) -> Result<BTreeMap<String, Vec<StoredSegment>>> {
+        let objects = target.below(SEGMENTS).objects("", "").await?;
+        let mut by_timeline = BTreeMap::<_, Vec<_>>::new();
+        for (timeline, segment) in objects.iter().filter_map(StoredSegment::parse) {
+            by_timeline.entry(timeline.to_owned()).or_default().push(segment);
         }
-        Ok(Some(chain))
+        Ok(by_timeline)
     }
 }
 

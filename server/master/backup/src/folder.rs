@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -27,6 +28,11 @@ pub struct Folder {
     root: PathBuf,
 }
 
+pub(super) struct DiskSize {
+    pub(super) total_bytes: u64,
+    pub(super) free_bytes: u64,
+}
+
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.context("the file operation did not finish")?
 }
@@ -40,11 +46,12 @@ impl Folder {
         Self { path: self.path.join(directory), root: self.root.clone() }
     }
 
-    pub(super) async fn free_bytes(&self) -> Option<u64> {
+    pub(super) async fn disk(&self) -> Option<DiskSize> {
         let path = self.path.clone();
         let disk = blocking(move || Ok(rustix::fs::statvfs(path)?)).await.ok()?;
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
         // Some network file systems report no size.
-        (disk.f_blocks > 0).then(|| disk.f_bavail.saturating_mul(disk.f_frsize))
+        (disk.f_blocks > 0).then(|| DiskSize { total_bytes: bytes(disk.f_blocks), free_bytes: bytes(disk.f_bavail) })
     }
 
     pub(super) async fn remove_abandoned(&self) -> Result<()> {
@@ -92,7 +99,7 @@ impl Folder {
         blocking(move || {
             create_directory(&root, &folder).with_context(|| format!("making {}", folder.display()))?;
             let partial = folder.join(format!("{name}.{PARTIAL}"));
-            let written = write(&partial, chunks).and_then(|()| {
+            let written = write(&partial, fs::metadata(&root)?.mode() & 0o666, chunks).and_then(|()| {
                 fs::rename(&partial, folder.join(&name))?;
                 File::open(&folder)?.sync_all()
             });
@@ -123,10 +130,10 @@ impl Folder {
     }
 }
 
-/// Directories below the root get its mode, because masters that share it may run as different users.
+/// A new root is private. Files and directories below it get its mode, because masters that share it may run as different users.
 fn create_directory(root: &Path, path: &Path) -> io::Result<()> {
     let missing: Vec<&Path> = path.ancestors().take_while(|it| *it != root && !it.exists()).collect();
-    fs::create_dir_all(path)?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(path)?;
     for created in missing {
         // Some network file systems have no modes.
         let _ = fs::set_permissions(created, fs::metadata(root)?.permissions());
@@ -136,8 +143,8 @@ fn create_directory(root: &Path, path: &Path) -> io::Result<()> {
 }
 
 /// Writes and syncs a file, and drops it from the page cache, so that the check reads the disk.
-fn write(path: &Path, mut chunks: UploadChunks) -> io::Result<()> {
-    let mut file = PacedFile::new(OpenOptions::new().write(true).create(true).truncate(true).open(path)?);
+fn write(path: &Path, mode: u32, mut chunks: UploadChunks) -> io::Result<()> {
+    let mut file = PacedFile::new(OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(path)?);
     while let Some(chunk) = chunks.blocking_recv() {
         file.write_all(&chunk)?;
     }

@@ -7,6 +7,7 @@ use tokio::sync::mpsc;
 use crate::check;
 use crate::name::BackupName;
 use crate::target::BackupTarget;
+use crate::target_error::TargetErrorKind;
 use crate::transfer::CHUNKS_AHEAD;
 
 /// `begin` runs on a blocking thread, which then makes the bytes as fast as the target takes them.
@@ -24,14 +25,13 @@ pub(crate) async fn write(
         anyhow::Ok(())
     });
     target.put(&name, chunks).await?;
-    let checking = async {
-        made.await.context("encoding the backup did not finish")??;
-        check::check(target.get(&name).await?, revision).await
-    };
-    let checked = checking.await;
-    if checked.is_err() {
+    let made = made.await.context("encoding the backup did not finish").flatten();
+    let checked = check::check(target, &name, revision).await;
+    // An outage says nothing about the file. A refusal lasts, and each retry would leave another file.
+    if made.is_err() || checked.as_ref().is_err_and(|error| TargetErrorKind::of(error) != TargetErrorKind::Unavailable)
+    {
         // A bad backup must not count. If it cannot be removed either, a restore finds out as this check did.
         let _ = target.remove(&name).await;
     }
-    checked.with_context(|| format!("{name} was written, and failed its check"))
+    made.and(checked).with_context(|| format!("{name} was written, and failed its check"))
 }

@@ -1,4 +1,4 @@
-//! Scheduled and continuous backups, to a directory or an S3-compatible store. Each full backup is read back and checked once it is written.
+//! Scheduled and continuous backups, to a directory or an S3-compatible store. Each file is read back and checked once it is written.
 //!
 //! The leader makes them: there is one leader at a time, and it has the latest state. The next leader goes on from the backups at
 //! the target, so a schedule survives failovers and restarts without state in the cluster.
@@ -6,7 +6,8 @@
 //! Invariants:
 //! - a backup counts only when it was read back from the target to its end and found whole;
 //! - nothing is pruned unless a newer one counts, and the newest is never pruned;
-//! - backups of another cluster at the same target are left alone;
+//! - backups of another timeline, and those that were saved by hand, are left alone;
+//! - no backup takes the space that the store needs;
 //! - a target that fails does no harm: it is tried again, and metrics, `trireme top` and the log say so.
 
 mod archive;
@@ -18,16 +19,19 @@ mod full;
 pub mod location;
 mod name;
 mod paced_file;
+mod plan;
 pub mod recovery;
 pub mod restore;
 mod retention;
 mod s3;
 mod scheduler;
 mod source;
+mod space;
 mod status;
 mod target;
 mod target_error;
 mod transfer;
+mod wall_clock;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -39,13 +43,16 @@ pub use check::ChunkReader;
 pub use location::Location;
 pub use name::StoredBackup;
 pub use paced_file::PacedFile;
+pub use plan::BackupPlan;
 pub use retention::Retention;
 pub use s3::S3Args;
-pub use scheduler::{BackupPlan, BackupScheduler};
+pub use scheduler::BackupScheduler;
 pub use source::BackupSource;
+pub use space::StoreDisk;
 pub use status::{BackupMetrics, BackupReport, BackupStatus};
 pub use target::BackupTarget;
 pub use target_error::TargetErrorKind;
+pub use wall_clock::WallClock;
 
 /// When to make backups, where to keep them, for how long.
 #[derive(Clone, Debug, clap::Args)]
@@ -88,7 +95,7 @@ impl Args {
     ///
     /// # Errors
     /// When the plan cannot work: no keys for the store, a passphrase that cannot be read.
-    pub fn plan(&self) -> Result<Option<(BackupPlan, String)>> {
+    pub fn plan(&self, store_disk: StoreDisk) -> Result<Option<(BackupPlan, String)>> {
         let Some(location) = &self.backup_to else { return Ok(None) };
         let passphrase = self.backup_passphrase_file.as_ref().map(|path| passphrase(path)).transpose()?;
         let plan = BackupPlan {
@@ -98,6 +105,8 @@ impl Args {
             passphrase: passphrase.unwrap_or_default(),
             has_history: self.backup_history,
             continuous_bytes: self.backup_continuous_size,
+            store_disk,
+            clock: WallClock::new(trireme_process::clock::now_us),
         };
         Ok(Some((plan, location.to_string())))
     }

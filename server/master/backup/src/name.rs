@@ -29,11 +29,6 @@ impl StoredBackup {
     }
 }
 
-/// The present time as names have it: seconds since 1970.
-pub(crate) fn now_s() -> u64 {
-    u64::try_from(trireme_process::clock::now_us() / 1_000_000).unwrap_or_default()
-}
-
 /// The parts of a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct BackupName {

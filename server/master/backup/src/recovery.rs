@@ -16,6 +16,8 @@ use trireme_pki::read_file;
 pub const SECRETS_KEY: &str = "secrets.key";
 /// The file that `trireme install` keeps in the parent of `--tls-dir`.
 pub const INSTALLATION: &str = "installation.json";
+/// The keyring and the CA.
+const KEY_FILES: [&str; 3] = [SECRETS_KEY, "ca.crt", "ca.key"];
 /// The associated data of the encrypted files, so that they decrypt as nothing else.
 const PURPOSE: &[u8] = b"trireme cluster files";
 /// The most bytes taken from one directory, smallest files first. Keys and settings need a few thousand.
@@ -46,9 +48,14 @@ impl ClusterFiles {
     /// Keeps only what belongs into the recovery key.
     #[must_use]
     pub fn into_recovery_key(mut self) -> Self {
-        self.tls.retain(|name, _| [SECRETS_KEY, "ca.crt", "ca.key"].contains(&name.as_str()));
+        self.tls.retain(|name, _| KEY_FILES.contains(&name.as_str()));
         self.settings.retain(|name, _| ["upgrade.key", "upgrade.pub"].contains(&name.as_str()));
         self
+    }
+
+    /// Whether both have the same CA and keyring. Settings may differ between masters.
+    pub(crate) fn has_same_keys(&self, other: &Self) -> bool {
+        KEY_FILES.iter().all(|name| self.tls.get(*name) == other.tls.get(*name))
     }
 
     /// Parses the JSON form; `None` when it is something else, or a name leads out of its directory.
@@ -59,9 +66,11 @@ impl ClusterFiles {
     }
 
     /// Encrypts them: the key's id (4 bytes, little-endian), the nonce, and the ciphertext.
+    ///
+    /// They hold the whole keyring, so the newest key encrypts them, even before it is promoted. An older one would reveal it.
     pub(crate) fn encrypt(&self, keyring: &Keyring) -> Bytes {
         let json = api_json::to_vec(self).expect("maps of strings are JSON");
-        let Payload::Sealed { key_id, nonce, ciphertext, .. } = keyring.seal(PURPOSE, &json, 0) else {
+        let Payload::Sealed { key_id, nonce, ciphertext, .. } = keyring.seal_with_newest(PURPOSE, &json) else {
             unreachable!("a keyring always encrypts")
         };
         [&key_id.to_le_bytes()[..], &nonce, &ciphertext].concat().into()

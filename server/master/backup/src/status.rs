@@ -1,5 +1,6 @@
 //! The status of backups, for metrics and reports.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,12 +11,19 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use serde::{Deserialize, Serialize};
-use trireme_process::clock::now_us;
+use tokio::time::Instant;
 
 use crate::name::StoredBackup;
 
 /// Reports call the continuous backup failing from this lag on: it is above that of a failover with a few retries.
 const FAILING_LAG_S: u64 = 60;
+
+/// What can fail, and recover, by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum BackupOperation {
+    Scheduled,
+    Probe,
+}
 
 /// What the scheduler reports.
 #[derive(Debug, Default)]
@@ -30,7 +38,11 @@ struct Progress {
     failed: u64,
     took: Duration,
     /// All changes before this time are backed up; `None` unless this master makes the continuous backup.
-    complete_us: Option<i64>,
+    complete_at: Option<Instant>,
+    /// The same by the wall clock, in seconds since 1970; 0 until this leader has saved a segment.
+    complete_s: u64,
+    /// Why the last attempt of each operation failed; `None` if it succeeded.
+    results: BTreeMap<BackupOperation, Option<String>>,
     /// Whether a base backup leads to the latest segments. Without one they restore nothing.
     has_base: bool,
     /// Why the continuous backup has stopped, while it has.
@@ -39,7 +51,16 @@ struct Progress {
 
 impl Progress {
     fn lag_s(&self) -> u64 {
-        self.complete_us.map_or(0, |complete_us| u64::try_from((now_us() - complete_us) / 1_000_000).unwrap_or(0))
+        self.complete_at.map_or(0, |complete_at| complete_at.elapsed().as_secs())
+    }
+
+    fn failure(&self) -> Option<&String> {
+        self.results.values().flatten().next()
+    }
+
+    /// Without a base backup, only the scheduled ones are known to restore anything.
+    fn restorable_s(&self) -> u64 {
+        if self.has_base && self.complete_s > 0 { self.complete_s } else { self.report.last_s }
     }
 }
 
@@ -61,6 +82,22 @@ pub struct BackupReport {
     pub kept: usize,
     /// Why the last attempt failed, or the current one is delayed; empty otherwise.
     pub failing: String,
+    /// On the leader: the location restores all changes up to this time, in seconds since 1970; 0: none is known.
+    pub restorable_s: u64,
+    /// Whether this master has yet to finish its first probe of the location, or as a leader its first continuous backup.
+    pub is_starting: bool,
+}
+
+impl BackupReport {
+    /// How far the leader's backups reach, for people.
+    pub fn restorable(&self) -> String {
+        // A leader of an earlier release reports only its scheduled backups.
+        let time_s = if self.restorable_s > 0 { self.restorable_s } else { self.last_s };
+        match time_s.cast_signed().saturating_mul(1_000_000) {
+            0 => "nothing is restorable yet".to_owned(),
+            time_us => format!("restorable up to {}", api_kinds::time::rfc3339(time_us)),
+        }
+    }
 }
 
 impl BackupStatus {
@@ -85,31 +122,27 @@ impl BackupStatus {
         let mut known = self.0.lock();
         known.made += 1;
         known.took = took;
-        known.report.failing.clear();
     }
 
     pub(super) fn count_failure(&self, why: String) {
         let mut known = self.0.lock();
         known.failed += 1;
-        known.report.failing = why;
+        known.results.insert(BackupOperation::Scheduled, Some(why));
     }
 
-    /// Reports the trouble of an attempt that may still succeed.
-    pub(super) fn set_failure(&self, why: String) {
-        self.0.lock().report.failing = why;
-    }
-
-    /// Forgets the last failure: another member makes the backups.
-    pub(super) fn clear_failure(&self) {
-        self.0.lock().report.failing.clear();
+    pub(super) fn set_result(&self, operation: BackupOperation, failure: Option<String>) {
+        self.0.lock().results.insert(operation, failure);
     }
 
     pub(super) fn start_continuous(&self) {
-        self.0.lock().complete_us = Some(now_us());
+        self.0.lock().complete_at = Some(Instant::now());
     }
 
     pub(super) fn stop_continuous(&self) {
-        self.0.lock().complete_us = None;
+        let mut known = self.0.lock();
+        known.complete_at = None;
+        known.complete_s = 0;
+        known.interruption = None;
     }
 
     pub(super) fn set_has_base(&self, has_base: bool) {
@@ -121,10 +154,12 @@ impl BackupStatus {
     }
 
     /// Records that the target has the segments of all changes before a time.
-    pub(super) fn set_complete(&self, time_us: i64) {
+    pub(super) fn set_complete(&self, time_us: i64, now_us: i64) {
         let mut known = self.0.lock();
         if known.has_base {
-            known.complete_us = Some(time_us);
+            let age = Duration::from_micros(u64::try_from(now_us - time_us).unwrap_or(0));
+            known.complete_at = Instant::now().checked_sub(age).max(known.complete_at);
+            known.complete_s = time_us.unsigned_abs() / 1_000_000;
             known.interruption = None;
         }
     }
@@ -133,6 +168,10 @@ impl BackupStatus {
     pub fn report(&self) -> Option<BackupReport> {
         let known = self.0.lock();
         let mut report = known.report.clone();
+        report.failing = known.failure().cloned().unwrap_or_default();
+        report.restorable_s = known.restorable_s();
+        let awaits_first_segment = known.complete_at.is_some() && known.complete_s == 0;
+        report.is_starting = awaits_first_segment || !known.results.contains_key(&BackupOperation::Probe);
         if report.failing.is_empty() && known.lag_s() >= FAILING_LAG_S {
             let why = known.interruption.as_deref().unwrap_or("the location is slow, or does not answer");
             report.failing = format!("the continuous backup is {} s behind: {why}", known.lag_s());
@@ -154,7 +193,16 @@ impl Collector for BackupMetrics {
             ("trireme_backup_last_success_timestamp_seconds", "When the last good backup was taken", report.last_s),
             ("trireme_backup_last_size_bytes", "Size of the last good backup", report.last_bytes),
             ("trireme_backup_kept", "Backups at the target", report.kept as u64),
-            ("trireme_backup_failing", "Whether the last attempt failed", u64::from(!report.failing.is_empty())),
+            (
+                "trireme_backup_failing",
+                "Whether the last backup or probe of the location failed",
+                u64::from(known.failure().is_some()),
+            ),
+            (
+                "trireme_backup_restorable_timestamp_seconds",
+                "The time up to which the backups restore all changes",
+                known.restorable_s(),
+            ),
             (
                 "trireme_backup_lag_seconds",
                 "How far the continuous backup may be behind; 0 on followers",

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 
-use crate::folder::Folder;
+use crate::folder::{DiskSize, Folder};
 use crate::location::Location;
 use crate::name::{BackupName, StoredBackup};
 use crate::s3::{Bucket, S3Args};
@@ -67,10 +67,10 @@ impl BackupTarget {
         }
     }
 
-    /// The free space of a directory's disk.
-    pub(super) async fn free_bytes(&self) -> Option<u64> {
+    /// The size of a directory's disk.
+    pub(super) async fn disk(&self) -> Option<DiskSize> {
         let Self::Folder(folder) = self else { return None };
-        folder.free_bytes().await
+        folder.disk().await
     }
 
     /// Removes the partial files that killed masters have left in a directory.

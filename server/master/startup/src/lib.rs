@@ -185,7 +185,9 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
             None => None,
         };
         let access = errors.collect(args.access.read()).unwrap_or_default();
-        let backups = errors.collect(args.backups.plan()).flatten();
+        let store_disk =
+            trireme_backup::StoreDisk { data_dir: args.data_dir.clone(), reserve_bytes: args.disk_reserve };
+        let backups = errors.collect(args.backups.plan(store_disk)).flatten();
         let scheduler = errors
             .collect(scheduler_config::read(args.scheduler, args.scheduler_config.as_deref()))
             .unwrap_or_default();
@@ -384,11 +386,9 @@ fn serve(
             tasks.spawn_background(list.keep(node.clone()));
         }
         duties.start(&mut tasks, &node, &data_dir, kubernetes.as_ref());
-        if let Some((plan, target)) = backups {
-            let scheduler =
-                trireme_backup::BackupScheduler::new(node.clone(), api.backup_source, plan, target, api.backup_status);
-            tasks.spawn_background(scheduler.run());
-        }
+        let backups = backups.map(|(plan, target)| {
+            trireme_backup::BackupScheduler::start(node.clone(), api.backup_source, plan, target, api.backup_status)
+        });
         tracing::info!(address = %api_listener.local_addr()?, "serving the API");
 
         let routes = match tracing.clone() {
@@ -424,6 +424,9 @@ fn serve(
             reason = exit::removal(&node) => reason,
         };
         systemd::stopping();
+        if let Some(backups) = backups {
+            backups.stop().await;
+        }
         tasks.shut_down(&node).await?;
         if let Some(api) = kubernetes
             && tokio::time::timeout(AUDIT_LIMIT, api.flush_audit()).await.is_err()

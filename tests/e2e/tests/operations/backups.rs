@@ -122,7 +122,7 @@ async fn backups_continue_after_failover_and_report_errors() -> Result<()> {
 }
 
 /// Creates an object, and waits for the segment that has it. Returns its revision, and that segment.
-async fn write_and_back_up(cluster: &Cluster, target: &Path, path: &str, object: Value) -> Result<(u64, PathBuf)> {
+pub async fn write_and_back_up(cluster: &Cluster, target: &Path, path: &str, object: Value) -> Result<(u64, PathBuf)> {
     let created = cluster.client(cluster.leader().await?).await?.post(path, &object).await?.success()?;
     let revision: u64 = created["metadata"]["resourceVersion"].as_str().context("a revision")?.parse()?;
     let segments = target.join("continuous/changes");
@@ -183,12 +183,72 @@ async fn a_continuous_backup_restores_up_to_a_point_or_to_damage() -> Result<()>
         let warning = found["warnings"][0].as_str().unwrap_or_default();
         ensure!(warning.contains(&*name) && warning.contains(expected), "{found}");
         ensure!(found["fromRevision"].as_u64().is_some_and(|revision| revision < middle), "{found}");
+        let point = format!("--at={middle}");
+        let refused = summary(&[&key, &point]).expect_err("a gap").to_string();
+        ensure!(refused.contains(&format!("revision {}: add --nearest", found["fromRevision"])), "{refused}");
+        ensure!(summary(&[&key, &point, "--nearest"])?["fromRevision"] == found["fromRevision"]);
         Ok(())
     };
     std::fs::write(&segment, &std::fs::read(&segment)?[..40])?;
     ends_before_segment("is truncated")?;
     std::fs::remove_file(&segment)?;
     ends_before_segment("is missing")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_under_a_new_ca_leaves_the_old_keys_useless() -> Result<()> {
+    const SECRETS: &str = "/api/v1/namespaces/default/secrets";
+    let folder = tempfile::tempdir()?;
+    let at = |name: &str| folder.path().join(name).display().to_string();
+    let target = folder.path().join("backups");
+    let cluster = Cluster::with_variables(1, 0, &[("TRIREME_BACKUP_TO", &at("backups"))])?;
+    let own = |name: &str| cluster.dir().join(name).display().to_string();
+    let (before, _) = write_and_back_up(&cluster, &target, SECRETS, json!({"metadata": {"name": "kept"}})).await?;
+    std::fs::write(at("stolen"), snapshot(&["recovery-key", "--tls-dir", &own("m1/tls")], &[])?)?;
+    snapshot(&["save", &at("backups/by-hand"), "--kubeconfig", &own("kubeconfig")], &[])?;
+    let first = wait_for_answer(&cluster, 0, "/trireme/cluster", |_| true).await?["members"][0].take();
+    let member = format!("--member=1=m1,{},{}", first["peerAddress"].as_str().context("an address")?, cluster.api(0));
+    cluster.local(&["down"])?;
+
+    let restore = |source: &str, key: &str, name: &str, flags: &[&str]| {
+        let directories = ["--data-dir", &at(&format!("{name}-data")), "--keys-dir", &at(name)];
+        snapshot(
+            &[&["restore", &at(source), "--recovery-key", &at(key), &member], &directories[..], flags].concat(),
+            &[],
+        )
+    };
+    restore("backups", "stolen", "new", &["--new-ca", "--cluster-id=new"])?;
+    ensure!(!files(Path::new(&at("new"))).iter().any(|name| name.starts_with("ca.")));
+    // A local cluster creates the CA that it lacks, as an installation does.
+    for name in ["m1/data", "m1/tls", "pki"] {
+        std::fs::remove_dir_all(own(name))?;
+    }
+    std::fs::remove_file(own("ca.crt"))?;
+    std::fs::rename(at("new-data"), own("m1/data"))?;
+    std::fs::rename(at("new"), own("pki"))?;
+    cluster.local(&["up"])?;
+    let begun = Instant::now();
+    while !files(&target.join("continuous")).iter().any(|name| name.starts_with("new.") && name.ends_with(".backup")) {
+        ensure!(begun.elapsed() < TIMEOUT, "the restored cluster makes no backup");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    cluster.local(&["down"])?;
+    std::fs::copy(own("pki/secrets.key"), at("rotated"))?;
+
+    // No way back to an earlier state brings the stolen CA back.
+    let earlier = format!("--at={before}");
+    for (name, source, flags) in
+        [("a", "backups", &[][..]), ("b", "backups", &[&*earlier]), ("c", "backups/by-hand", &[])]
+    {
+        let refused = restore(source, "stolen", name, flags).expect_err("an outdated key").to_string();
+        ensure!(refused.contains("wrong key"), "{refused}");
+        restore(source, "rotated", name, flags)?;
+        ensure!(
+            std::fs::read(at(&format!("{name}/ca.key")))? == std::fs::read(own("pki/ca.key"))?,
+            "{source} {flags:?}"
+        );
+    }
+    Ok(())
 }
 
 const KEYS: (&str, &str) = ("trireme", "trireme-secret");

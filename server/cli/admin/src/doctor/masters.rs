@@ -67,15 +67,9 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
     }
     findings.otherwise("certificates", "none expires soon");
 
-    let advice = "`journalctl -u trireme-server` on the leader says why";
-    match &leader.backups {
-        None => findings.problem("backups", "none are scheduled", "set backup-to on every master"),
-        Some(it) if !it.failing.is_empty() => findings.problem("backups", format!("they fail: {}", it.failing), advice),
-        Some(it) if leader.uptime_s.min(now_s.unsigned_abs().saturating_sub(it.last_s)) > 2 * it.every_s => {
-            findings.problem("backups", format!("the last one in {} is overdue", it.place), advice);
-        }
-        Some(it) => findings.otherwise("backups", format!("{} in {}", it.kept, it.place)),
-    }
+    let of_voters = cluster.members.iter().filter(|member| member.voter).filter_map(|member| member.report.as_ref());
+    let followers: Vec<_> = of_voters.filter(|report| !report.leads).collect();
+    super::backups::check(leader, &followers, now_s, findings);
 }
 
 fn report_other_cluster(master: &str, other: &OtherCluster, findings: &mut Findings) {

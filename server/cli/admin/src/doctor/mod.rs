@@ -1,6 +1,7 @@
 //! `trireme doctor`: checks this machine and its cluster, and says what to do about each problem. It changes no object or setting.
 
 mod access;
+mod backups;
 mod bundle;
 mod configuration;
 mod findings;

@@ -16,8 +16,10 @@ use trireme_backup::restore::RecoveredState;
 use trireme_pki::keyring::{Keyring, passphrase};
 
 use super::lost_objects::LostObjects;
-use super::recovery_key;
+use super::{authority, recovery_key};
 
+/// The Secret from which joining masters take the backup location and its keys.
+const BACKUP_LOCATION: &str = "/registry/core/secrets/kube-system/trireme-backups";
 /// The ConfigMap in which `trireme install` keeps the address ranges and names of a cluster.
 const SHARED_SETTINGS: &str = "/registry/core/configmaps/kube-system/trireme-installation";
 /// The ConfigMap with the keys of a kubeadm cluster. No master can join while it cannot be decrypted.
@@ -41,6 +43,12 @@ pub(super) struct KeyArgs {
     /// Output directory for the CA and secrets.key, usable as --authority of `trireme certs issue`. Overwrites nothing.
     #[arg(long, value_name = "DIRECTORY", conflicts_with = "dir")]
     keys_dir: Option<PathBuf>,
+    /// Leave out the CA, and rotate secrets.key, so that no certificate or ServiceAccount token of the old cluster is valid.
+    #[arg(long, requires = "keys_dir")]
+    new_ca: bool,
+    /// For `trireme install --drill`: leave out the objects that lead joining masters to the source's backups and address.
+    #[arg(long, requires = "new_ca", hide = true)]
+    drill: bool,
 }
 
 /// The keys of the restored cluster.
@@ -71,9 +79,15 @@ impl KeyArgs {
         state.files.retain(|files| !files.is_empty());
         let opened = state.files.iter().find_map(|files| ClusterFiles::decrypt(files, keys.keyring.as_ref()?));
         let are_files_locked = opened.is_none() && !state.files.is_empty();
-        if let Some(files) = opened {
+        if let Some(mut files) = opened {
+            if authority::supersedes(&keys.files.tls, &files.tls) {
+                authority::remove(&mut files.tls);
+                state.warnings.push("the backup's CA is left out, because the recovery key has a later one".to_owned());
+            }
             keys.add(files)?;
         }
+        let opens = |files: &[u8]| keys.keyring.as_ref().is_some_and(|it| ClusterFiles::decrypt(files, it).is_some());
+        let is_key_outdated = state.files.first().is_some_and(|latest| !opens(latest));
         let locked: Vec<u32> =
             state.contents.versions.iter().filter_map(|(_, record)| keys.missing_for(record)).collect();
         // Without Secrets, any secrets.key will do for a cluster that gets a new CA.
@@ -85,6 +99,20 @@ impl KeyArgs {
         keys.encrypt_plain(&mut state.contents)?;
         if !keys.files.settings.contains_key(INSTALLATION) {
             keys.files.settings.extend(shared_settings(&state.contents).map(|text| (INSTALLATION.to_owned(), text)));
+        }
+        if self.new_ca {
+            if self.drill {
+                state.contents.versions.retain(|(_, it)| it.key != BACKUP_LOCATION && it.key != SHARED_SETTINGS);
+            }
+            return keys.replace();
+        }
+        if is_key_outdated && self.keys_dir.is_some() {
+            ensure!(
+                self.without_secrets,
+                "wrong key: it decrypts this state, but not the latest CA, and an earlier CA may have been retired. Use the \
+                 recovery key that was saved last, or give --new-ca"
+            );
+            authority::remove(&mut keys.files.tls);
         }
         if self.keys_dir.is_some() && !keys.files.tls.contains_key("ca.key") {
             keys.files.tls.remove("ca.crt");
@@ -144,6 +172,17 @@ impl KeyArgs {
 }
 
 impl Keys {
+    /// Drops the CA, and rotates the keyring: the first backup must not hold the next CA under a key that may be stolen.
+    fn replace(&mut self) -> Result<()> {
+        authority::remove(&mut self.files.tls);
+        let Some(keyring) = &mut self.keyring else { return Ok(()) };
+        // An error: no key is waiting to be promoted.
+        let _ = keyring.promote();
+        keyring.add()?;
+        keyring.promote()?;
+        keyring.retire()
+    }
+
     /// Adds the files of a backup. They count more than those of a recovery key, which may be from before a rotation.
     fn add(&mut self, mut files: ClusterFiles) -> Result<()> {
         let theirs = Keyring::parse(&files.tls.remove(SECRETS_KEY).unwrap_or_default(), "the backup")?;

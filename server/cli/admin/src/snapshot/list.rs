@@ -1,9 +1,10 @@
-//! `trireme snapshot list`: shows the scheduled backups at a target.
+//! `trireme snapshot list`: shows the scheduled backups at a target, and the moments that its continuous backups cover.
 
 use anyhow::Result;
 use api_json::{Value, json};
-use api_kinds::time::rfc3339;
-use trireme_backup::{BackupTarget, Location, S3Args, StoredBackup, catalog};
+use api_kinds::time::{rfc3339, rfc3339_micro};
+use trireme_backup::catalog::{Catalog, Timeline};
+use trireme_backup::{BackupTarget, Location, S3Args, StoredBackup};
 use trireme_process::say;
 
 use crate::output::Output;
@@ -18,18 +19,18 @@ pub(super) struct Args {
     s3: S3Args,
 }
 
-/// Prints the backups, oldest first.
+/// Prints the backups in the catalog's order.
 pub(super) async fn run(args: &Args, output: Output) -> Result<()> {
     let target = BackupTarget::open(&args.place, &args.s3)?;
-    let all = target.list(None).await?;
+    let timelines = Catalog::read(&target).await?.timelines;
+    let all: Vec<StoredBackup> = timelines.iter().flat_map(Timeline::scheduled).collect();
     let value = |kept: &StoredBackup| json!({"name": kept.name, "takenS": kept.taken_s, "revision": kept.revision, "bytes": kept.bytes});
     if output.value(&Value::Array(all.iter().map(value).collect())) {
         return Ok(());
     }
     // On standard error, because scripts read the table's last line.
-    for series in catalog::list(&target).await?.iter().filter(|series| series.is_continuous) {
-        let span = format!("from {} to {}", rfc3339(series.first_us), rfc3339(series.last_us));
-        eprintln!("continuous backup {}: {span}, revision {}", series.name, series.revision);
+    for timeline in timelines.iter().filter(|timeline| !timeline.bases().is_empty()) {
+        print_coverage(timeline, &timelines);
     }
     if all.is_empty() {
         say!("no scheduled backups in {}", args.place);
@@ -42,4 +43,30 @@ pub(super) async fn run(args: &Args, output: Output) -> Result<()> {
         say!("{:<width$}  {taken:<20} {:>12} {:>12}", kept.name, kept.revision, kept.bytes);
     }
     Ok(())
+}
+
+fn print_coverage(timeline: &Timeline, all: &[Timeline]) {
+    let end = timeline.latest_restorable().unwrap_or_default();
+    eprintln!("continuous backup {}: from {} to {end}", timeline.name, rfc3339(timeline.first().time_us));
+    if let Some(parent) = all.iter().rfind(|other| timeline.descends_from(other)) {
+        eprintln!("  restored from {}", parent.name);
+    }
+
+    let print =
+        |word: &str, from_us, to_us| eprintln!("  {word:<8} {} to {}", rfc3339_micro(from_us), rfc3339_micro(to_us));
+    let mut next_us = timeline.first().time_us;
+    for times in timeline.covered_times() {
+        if next_us < *times.start() {
+            print("gap", next_us, times.start() - 1);
+        }
+        print("covered", *times.start(), *times.end());
+        next_us = times.end() + 1;
+    }
+    let last = timeline.last();
+    if next_us < last.time_us {
+        print("gap", next_us, last.time_us);
+    }
+    if end.revision < last.revision {
+        eprintln!("  a file is missing: revisions {} to {} cannot be restored", end.revision + 1, last.revision);
+    }
 }

@@ -1,5 +1,6 @@
 //! `trireme snapshot`: makes, checks and lists backups, and restores clusters from them.
 
+mod authority;
 mod fetch;
 mod file;
 mod inspect;

@@ -60,7 +60,7 @@ pub(super) async fn run(args: Args, output: Output) -> Result<()> {
         ensure!(is_new, "{} exists: a restore never overwrites anything; name a new directory", path.display());
     }
     let mut keys = args.keys.read()?;
-    let mut state = args.source.read(keys.keyring.as_ref()).await?;
+    let mut state = args.source.read(keys.keyring.as_ref(), args.members.len() <= args.data_dir.len()).await?;
     blocking(move || {
         args.keys.unlock(&mut keys, &mut state)?;
         restore(&args, &target, keys, state, output)
@@ -69,6 +69,7 @@ pub(super) async fn run(args: Args, output: Output) -> Result<()> {
 }
 
 fn restore(args: &Args, target: &Path, keys: Keys, state: RecoveredState, output: Output) -> Result<()> {
+    let trust_as_of = (state.trust_us > 0).then(|| api_kinds::time::rfc3339(state.trust_us));
     let RecoveredState { cluster, time_us, mut contents, highest_revision, warnings, .. } = state;
     if holds_kubernetes(&contents) {
         eprintln!("{}", two_ways(&args.source.file));
@@ -96,12 +97,16 @@ fn restore(args: &Args, target: &Path, keys: Keys, state: RecoveredState, output
     let restored = json!({
         "folder": target.display().to_string(), "keys": keys, "leases": leases, "revision": revision,
         "from": from.as_str(), "fromRevision": from_revision, "warnings": api_json::to_value(&warnings)?,
+        "trustAsOf": api_json::to_value(&trust_as_of)?,
     });
     if output.value(&restored) {
         return Ok(());
     }
     say!("restored {keys} keys and {leases} leases at revision {revision}; everything before is compacted");
     say!("the state is that of {from}");
+    if let Some(time) = trust_as_of {
+        say!("the backups know the CA and the revocations as of {time}");
+    }
     if let Some(dir) = &args.dir {
         say!("start it: ./x up --dir {}", dir.display());
     } else if args.cluster_id.is_none() {

@@ -3,9 +3,8 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use raft_backup::{Keep, RestorePoint};
-use trireme_backup::catalog::RestoreError;
-use trireme_backup::restore::{self, RecoveredState, Selection};
+use raft_backup::Keep;
+use trireme_backup::restore::{self, RecoveredState, RestoreError, RestorePoint, Selection};
 use trireme_backup::{BackupTarget, Location, S3Args, location};
 use trireme_pki::keyring::Keyring;
 use trireme_process::clock::now_us;
@@ -20,6 +19,9 @@ pub(super) struct Source {
     /// Restore an earlier state: 10m (ago), 14:05, 2026-03-01T14:05:00Z, or a revision. [default: the latest]
     #[arg(long, value_name = "MOMENT")]
     at: Option<Moment>,
+    /// Accept the nearest earlier state if the backups do not cover the moment.
+    #[arg(long)]
+    nearest: bool,
     /// The cluster or timeline to restore, if the location has several.
     #[arg(long, value_name = "ID")]
     from_cluster: Option<String>,
@@ -28,7 +30,8 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) async fn read(&self, keyring: Option<&Keyring>) -> Result<RecoveredState> {
+    /// Unless the restore `has_all_masters`, a single backup must give the same state on each machine, whatever lies beside it.
+    pub(super) async fn read(&self, keyring: Option<&Keyring>, has_all_masters: bool) -> Result<RecoveredState> {
         let may_be_object = location::is_remote(&self.file) && location::object(&self.file).is_ok();
         let is_location = Path::new(&self.file).is_dir() || (location::is_remote(&self.file) && !may_be_object);
         if is_location {
@@ -36,7 +39,14 @@ impl Source {
         }
         // The name of an object looks like a prefix, and the right to read it does not include the right to list.
         match file::open(&self.file, &self.s3, Keep::All).await {
-            Ok(backup) => self.of_backup(backup),
+            Ok(backup) => {
+                let mut state = self.of_backup(backup)?;
+                state.trust_us = state.time_us;
+                if has_all_masters && let Err(error) = self.update_trust(keyring, &mut state).await {
+                    state.warnings.push(format!("later backups were not searched for a CA or revocations: {error:#}"));
+                }
+                Ok(state)
+            }
             Err(error) if may_be_object => match self.read_location(keyring).await {
                 Err(other) if matches!(other.downcast_ref(), Some(RestoreError::NoBackup)) => Err(error),
                 read => read,
@@ -56,15 +66,19 @@ impl Source {
         };
         let location: Location = self.file.parse().map_err(anyhow::Error::msg)?;
         let target = BackupTarget::open(&location, &self.s3)?;
-        let selection = Selection { point, cluster: self.from_cluster.as_deref(), keyring };
-        let mut state = Box::pin(restore::read(&target, &selection)).await.with_context(|| self.file.clone())?;
-        let reached = state.contents.scalars.revision;
-        if matches!(point, RestorePoint::Revision(revision) if revision > reached) {
-            state
-                .warnings
-                .push(format!("the backups do not have the revision of --at; the last before it is {reached}"));
-        }
-        Ok(state)
+        let selection =
+            Selection { point, accepts_nearest: self.nearest, cluster: self.from_cluster.as_deref(), keyring };
+        Box::pin(restore::read(&target, &selection)).await.with_context(|| self.file.clone())
+    }
+
+    /// Takes the CA and the revocations from the location in which a single backup lies.
+    async fn update_trust(&self, keyring: Option<&Keyring>, state: &mut RecoveredState) -> Result<()> {
+        let location = if location::is_remote(&self.file) {
+            location::object(&self.file).map_err(anyhow::Error::msg)?.0
+        } else {
+            Location::Folder(Path::new(&self.file).with_file_name("."))
+        };
+        Ok(Box::pin(restore::update_trust(&BackupTarget::open(&location, &self.s3)?, keyring, state)).await?)
     }
 
     fn of_backup(&self, backup: file::CheckedBackup) -> Result<RecoveredState> {

@@ -190,7 +190,11 @@ fn backups(report: &trireme_backup::BackupReport, leader: &str) -> Line {
     let of_whom = if report.place.starts_with("s3://") { String::new() } else { format!(" of {leader}") };
     let line =
         Line::of(format!("backups     {last}, {} kept in {}{of_whom}   ", report.kept, report.place), Style::Plain);
-    if report.failing.is_empty() { line } else { line.and(format!("failing: {}", report.failing), Style::Bad) }
+    if report.failing.is_empty() {
+        line.and(report.restorable(), Style::Plain)
+    } else {
+        line.and(format!("failing: {}", report.failing), Style::Bad)
+    }
 }
 
 fn history(report: &MasterReport) -> Line {

@@ -12,6 +12,15 @@ pub struct RestoreArgs {
     /// With --restore: an earlier state, as 10m (ago), 14:05, 2026-03-01T14:05:00Z, or a revision. [default: the latest]
     #[arg(long, value_name = "MOMENT", requires = "source")]
     pub(super) at: Option<String>,
+    /// With --restore: accept the nearest earlier state if the backups do not cover the moment.
+    #[arg(long, requires = "source")]
+    pub(super) nearest: bool,
+    /// With --restore, after a theft: create a CA and a key for Secrets and tokens. Nodes must join again.
+    #[arg(long, requires = "source")]
+    pub(super) new_ca: bool,
+    /// With --restore: a test beside the running cluster. It has a new CA, and neither that cluster's backup location nor its addresses.
+    #[arg(long, requires = "source")]
+    pub(super) drill: bool,
     /// With --restore: the cluster or timeline to restore, if the location has several.
     #[arg(long, value_name = "ID", requires = "source")]
     pub(super) from_cluster: Option<String>,
@@ -21,4 +30,10 @@ pub struct RestoreArgs {
     /// With --restore, when the recovery key is lost: restore all objects but Secrets, under a new CA.
     #[arg(long, requires = "source")]
     pub(super) without_secrets: bool,
+}
+
+impl RestoreArgs {
+    pub(super) fn replaces_keys(&self) -> bool {
+        self.new_ca || self.drill
+    }
 }

@@ -78,6 +78,9 @@ pub fn pass_keys(steps: &Steps, args: &Args) -> Result<bool> {
                 variables.insert(name.to_owned(), value);
             }
         }
+        if variables.contains_key("AWS_SESSION_TOKEN") {
+            say!("warning: backups stop when AWS_SESSION_TOKEN expires. Use permanent keys, or an instance role.");
+        }
         ensure!(
             has_credentials(&variables) || setting(args, ROLE.1).is_some() || has_own_drop_in(),
             "backups to s3:// need AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_EC2_METADATA_SERVICE_ENDPOINT: \

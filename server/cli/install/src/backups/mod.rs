@@ -4,3 +4,4 @@ pub mod flags;
 pub mod location;
 pub mod restore;
 mod saved_settings;
+pub mod verdict;

@@ -58,6 +58,10 @@ pub fn stage(args: &mut Args) -> Result<Option<StagedCluster>> {
         earlier.as_ref().is_none_or(|it| it.is_master),
         "this machine is a node: restore on a master or a new machine"
     );
+    ensure!(
+        !args.restore.replaces_keys() || !(is_configured || Path::new(TLS).join("ca.key").exists()),
+        "--new-ca and --drill need a machine without an installation, because this one would keep its CA"
+    );
     // Only a master writes a log, so a state without one is what an interrupted restore has left.
     let has_data = data_dir.join("log").exists() || (unfinished.is_none() && data_dir.join("state").exists());
     ensure!(
@@ -75,7 +79,10 @@ pub fn stage(args: &mut Args) -> Result<Option<StagedCluster>> {
     let member = format!("1={name},{},{}", SocketAddr::new(address, PEER_PORT), SocketAddr::new(address, API_PORT));
     let staged = StagedCluster { directory: staging_directory(&data_dir)?, source };
     staged.read_backup(args, &member)?;
-    staged.check_present_keys()?;
+    // An interrupted attempt has drawn another new key, which is as good.
+    if !(args.restore.replaces_keys() && unfinished.is_some()) {
+        staged.check_present_keys()?;
+    }
     if !is_configured {
         saved_settings::apply(&staged.path("keys/settings"), address, args)?;
     }
@@ -125,6 +132,8 @@ impl StagedCluster {
             ["s3-endpoint", "s3-region", "s3-ca", "s3-metadata-endpoint"].map(|key| (key, setting(args, key)));
         let mut command = Command::new(own_program());
         command.args(["snapshot", "restore", "--output=json"]);
+        command.args(given.nearest.then_some("--nearest")).args(given.drill.then_some("--drill"));
+        command.args(given.replaces_keys().then_some("--new-ca"));
         command.arg("--data-dir").arg(self.path("data")).arg("--keys-dir").arg(self.path("keys"));
         command
             .args(flags.into_iter().chain(of_store).filter_map(|(flag, value)| Some(format!("--{flag}={}", value?))));
@@ -136,6 +145,9 @@ impl StagedCluster {
         ensure!(done.status.success(), "the backup was not restored, and nothing was changed");
         let summary: Value = api_json::from_slice(&done.stdout)?;
         say!("The backup has {} keys of {}.", summary["keys"], summary["from"].as_str().unwrap_or_default());
+        if let Some(time) = summary["trustAsOf"].as_str() {
+            say!("The backups know the CA and the revocations as of {time}.");
+        }
         Ok(())
     }
 

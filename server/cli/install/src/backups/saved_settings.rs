@@ -4,12 +4,13 @@ use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use api_json::Value;
 use api_schema::yaml::{self, PlainScalars};
 use serde::Deserialize;
 use trireme_process::say;
 
+use super::location::setting;
 use crate::args::Args;
 use crate::layout::{BACKUPS, Settings, SharedSettings};
 use crate::settings::FIXED;
@@ -17,6 +18,8 @@ use crate::settings::FIXED;
 /// Settings that describe a machine, and not its cluster.
 const OF_MACHINE: [&str; 8] =
     ["data-dir", "leader-priority", "manifests", "member-list-dir", "node-labels", "peer", "replica", "root-dir"];
+/// Settings by which a cluster claims addresses and load balancers. A drill would take them from its source.
+const CLAIMED_ADDRESSES: [&str; 3] = ["cloud-provider", "load-balancer-pool", "virtual-address"];
 
 /// The part of `installation.json` that a restore uses.
 #[derive(Default, Deserialize)]
@@ -31,9 +34,18 @@ struct SavedInstallation {
 /// Adds the settings in `directory` to the flags. Those that the user has given count more.
 pub(super) fn apply(directory: &Path, address: IpAddr, args: &mut Args) -> Result<()> {
     let read = |name: &str| fs::read(directory.join(name)).unwrap_or_else(|_| b"{}".to_vec());
-    let saved: SavedInstallation =
+    let mut saved: SavedInstallation =
         api_json::from_slice(&read("installation.json")).context("the backup's installation.json")?;
     let mut server = parse(&read("server.yaml")).context("the backup's server.yaml")?;
+    if args.restore.drill {
+        let of_source = server.remove("backup-to").unwrap_or_default().into_iter().filter(|it| it != BACKUPS);
+        check_drill_location(
+            setting(args, "backup-to").unwrap_or(BACKUPS),
+            of_source.chain(args.restore.source.clone()),
+        )?;
+        server.retain(|key, _| !CLAIMED_ADDRESSES.contains(&key.as_str()));
+        saved.shared.virtual_address = None;
+    }
     let ranges = |key: &str, shared: &Vec<String>| {
         let texts = server.get(key).unwrap_or(shared).iter().flat_map(|text| text.split(','));
         texts.map(str::parse).collect::<Result<Vec<_>, _>>().with_context(|| format!("the backup's {key}"))
@@ -67,6 +79,19 @@ pub(super) fn apply(directory: &Path, address: IpAddr, args: &mut Args) -> Resul
     Ok(())
 }
 
+/// Passes if a drill's backups go neither to a location of its source, nor below or beside a backup that it reads.
+fn check_drill_location(own: &str, of_source: impl IntoIterator<Item = String>) -> Result<()> {
+    let resolve = |location: &str| fs::canonicalize(location).unwrap_or_else(|_| location.into());
+    for source in of_source {
+        ensure!(
+            !resolve(own).starts_with(resolve(&source)) && !resolve(&source).starts_with(resolve(own)),
+            "a drill writes nothing to {source}, but its backups would go to {own}: give it another location with \
+             --server-setting backup-to=DIRECTORY"
+        );
+    }
+    Ok(())
+}
+
 fn add(given: &mut Vec<(String, String)>, saved: Settings) {
     for (key, values) in saved {
         let is_left_out = FIXED.contains(&key.as_str()) || OF_MACHINE.contains(&key.as_str());
@@ -85,4 +110,30 @@ fn parse(text: &[u8]) -> Result<Settings> {
         items.iter().filter_map(Value::as_str).map(str::to_owned).collect()
     };
     Ok(keys.into_iter().map(|(key, value)| (key.to_string(), words(&value))).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, FromArgMatches};
+
+    use super::*;
+
+    #[test]
+    fn a_drill_takes_no_location_or_address_of_its_source() {
+        let directory = tempfile::tempdir().unwrap();
+        let saved = "{backup-to: 's3://b/p', virtual-address: 192.0.2.9, backup-keep: 9}";
+        fs::write(directory.path().join("server.yaml"), saved).unwrap();
+        let applied = |flags: &str| {
+            let command = Args::augment_args(clap::Command::new("install")).no_binary_name(true);
+            let mut args = Args::from_arg_matches(&command.try_get_matches_from(flags.split(' ')).unwrap()).unwrap();
+            apply(directory.path(), [192, 0, 2, 1].into(), &mut args).map(|()| args)
+        };
+        let restore = applied("--restore=s3://b/p").unwrap();
+        assert!(setting(&restore, "backup-to") == Some("s3://b/p") && restore.virtual_address.is_some());
+        let drill = applied("--restore=s3://b/p --drill").unwrap();
+        assert_eq!(drill.server_settings, [("backup-keep".to_owned(), "9".to_owned())]);
+        assert_eq!(drill.virtual_address, None);
+        assert!(applied("--restore=copy --drill --server-setting=backup-to=s3://b/p/").is_err());
+        assert!(applied(&format!("--restore={BACKUPS}/a.backup --drill")).is_err());
+    }
 }

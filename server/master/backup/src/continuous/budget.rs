@@ -25,11 +25,12 @@ impl Budget {
     /// The bytes of segments that a chain may still take; 0 when a new base backup is due. They may reach the size of the base
     /// backup, so that a large store is not copied again for few changes.
     pub(super) fn room_in(&self, chain: &Chain, now_s: u64) -> u64 {
+        let segments: Vec<_> = chain.segments.iter().filter(|segment| !segment.is_before(&chain.base)).collect();
         let is_old = now_s.saturating_sub(chain.base.taken_s) > self.age_s / CHAINS;
-        if (is_old && chain.revision() > chain.base.revision) || chain.segments.len() >= CHAIN_SEGMENTS_MAX {
+        if (is_old && chain.revision() > chain.base.revision) || segments.len() >= CHAIN_SEGMENTS_MAX {
             return 0;
         }
-        (self.bytes / CHAINS).max(chain.base.bytes).saturating_sub(size(&chain.segments))
+        (self.bytes / CHAINS).max(chain.base.bytes).saturating_sub(size(segments))
     }
 
     /// How many of the oldest base backups expire, with their segments. The newest never does, and keeps room to grow.

@@ -2,6 +2,7 @@
 //!
 //! The log has no times for most changes. Followers keep this record too, so that a new leader knows the times of the changes that
 //! the old one did not back up. A time is never too early, so a restore never includes a change from after its restore point.
+//! The times of changes from before a start or a step of the wall clock are not exact.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -9,20 +10,46 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use raft_state::Revision;
 use raft_state::store::Store;
-use trireme_process::clock::now_us;
+
+use crate::wall_clock::WallClock;
 
 /// The precision of times while writes follow each other closely. It is below the time that kubectl needs to start.
 const PRECISION: Duration = Duration::from_millis(10);
 /// Ten minutes of a busy cluster, which is as long as the store keeps changes. They take 1 MiB.
 const MARKS_MAX: usize = 60_000;
+/// Clocks that differ by less count as equal. NTP steps by less than this only right after a boot.
+const TOLERANCE_US: i64 = 1_000_000;
 
-/// Revisions with their times in microseconds since 1970, ascending.
+/// The last point before which this master's times are not exact.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Discontinuity {
+    /// The store's revision at that point.
+    pub(super) revision: Revision,
+    /// How far the wall clock had been set by then, in all.
+    stepped_us: i64,
+}
+
 #[derive(Default)]
-pub(super) struct RevisionClock(Mutex<VecDeque<(Revision, i64)>>);
+struct Marks {
+    /// Revisions with their times in microseconds since 1970, by revision.
+    times: VecDeque<(Revision, i64)>,
+    discontinuity: Discontinuity,
+}
+
+pub(super) struct RevisionClock {
+    wall: WallClock,
+    marks: Mutex<Marks>,
+}
 
 impl RevisionClock {
+    pub(super) fn new(wall: WallClock) -> Self {
+        Self { wall, marks: Mutex::default() }
+    }
+
     /// Follows the store, and never returns. It sleeps while the store is idle.
     pub(super) async fn follow(&self, store: &dyn Store) {
+        // A master that catches up applies changes long after their time.
+        let _ = store.status().wait_for(|now| now.ready).await;
         loop {
             let revision = store.snapshot().revision();
             self.mark(revision);
@@ -34,18 +61,37 @@ impl RevisionClock {
         }
     }
 
-    fn mark(&self, revision: Revision) {
-        let mut marks = self.0.lock();
-        if marks.len() == MARKS_MAX {
-            marks.pop_front();
+    /// Records that the store is at a revision, and returns the present time.
+    pub(super) fn mark(&self, revision: Revision) -> i64 {
+        let mut marks = self.marks.lock();
+        let now_us = self.wall.now_us();
+        let stepped_us = now_us - self.wall.unstepped_us();
+        if marks.times.is_empty() || (stepped_us - marks.discontinuity.stepped_us).abs() > TOLERANCE_US {
+            tracing::debug!(revision, stepped_us, "the backup has no exact times before this revision");
+            marks.discontinuity = Discontinuity { revision, stepped_us };
         }
-        marks.push_back((revision, now_us()));
+        if marks.times.back().is_none_or(|(last, _)| *last < revision) {
+            if marks.times.len() == MARKS_MAX {
+                marks.times.pop_front();
+            }
+            marks.times.push_back((revision, now_us));
+        }
+        now_us
+    }
+
+    pub(super) fn discontinuity(&self) -> Discontinuity {
+        self.marks.lock().discontinuity
+    }
+
+    /// Whether this master can confirm that the store was at a revision at a time. It cannot if it lagged, or has another clock.
+    pub(super) fn confirms(&self, revision: Revision, time_us: i64) -> bool {
+        revision > self.discontinuity().revision && self.time_of(revision).0 <= time_us + TOLERANCE_US
     }
 
     /// The time of a revision, and the last revision that shares it. A revision without a mark has the present time.
     pub(super) fn time_of(&self, revision: Revision) -> (i64, Revision) {
-        let marks = self.0.lock();
-        let found = marks.get(marks.partition_point(|(marked, _)| *marked < revision));
-        found.map_or_else(|| (now_us(), Revision::MAX), |(marked, time_us)| (*time_us, *marked))
+        let times = &self.marks.lock().times;
+        let found = times.get(times.partition_point(|(marked, _)| *marked < revision));
+        found.map_or_else(|| (self.wall.now_us(), Revision::MAX), |(marked, time_us)| (*time_us, *marked))
     }
 }

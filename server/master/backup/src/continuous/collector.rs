@@ -8,14 +8,14 @@ use bytes::Bytes;
 use raft_backup::{SegmentEnd, SegmentWriter};
 use raft_state::store::{Cursor, Store};
 use raft_state::{Event, Revision, Revocation, Snapshot};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, timeout_at};
-use trireme_process::clock::now_us;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::clock::RevisionClock;
 use super::heartbeat::is_heartbeat;
-use crate::archive::{Archive, StoredSegment};
+use crate::archive::StoredSegment;
+use crate::catalog::listing::UntimedPeriod;
 use crate::recovery::ClusterFiles;
 use crate::source::BackupSource;
 
@@ -36,6 +36,8 @@ const SEGMENT_BYTES: usize = 8 << 20;
 pub(super) struct Collected {
     /// `None` when nothing has changed.
     pub(super) segment: Option<(StoredSegment, Bytes)>,
+    /// Set if the segment has no exact times.
+    pub(super) untimed: Option<UntimedPeriod>,
     /// All changes before this time are in it or in earlier segments.
     pub(super) complete_us: i64,
 }
@@ -53,12 +55,13 @@ pub(super) struct Collector<'a> {
     pub(super) store: &'a dyn Store,
     pub(super) source: &'a BackupSource,
     pub(super) clock: &'a Arc<RevisionClock>,
-    pub(super) archive: &'a Archive,
+    pub(super) timeline: &'a str,
     pub(super) cursor: Box<dyn Cursor>,
     /// The cursor has returned all changes up to this revision.
     pub(super) revision: Revision,
-    /// The name of the last segment; may be empty.
-    pub(super) previous: String,
+    /// The last segment, if it is known.
+    pub(super) previous: Option<StoredSegment>,
+    pub(super) stopping: watch::Receiver<bool>,
 }
 
 impl Collector<'_> {
@@ -68,40 +71,83 @@ impl Collector<'_> {
         let mut saved: Option<Metadata> = None;
         let mut saved_at = Instant::now();
         let mut period = FIRST_PERIOD;
-        while self.store.status().borrow().leads {
+        let mut discontinuity = self.clock.discontinuity();
+        let mut is_timed = self.previous.as_ref().is_some_and(|it| self.clock.confirms(it.revision, it.time_us));
+        let mut is_last = false;
+        while self.store.status().borrow().leads && !is_last {
             writer = self.read(writer, Instant::now() + period).await?;
             period = SEGMENT_PERIOD;
-            let (complete_us, _) = self.clock.time_of(self.revision + 1);
-            let source = self.source.clone();
-            let files = spawn_blocking(move || source.files()).await?;
+            is_last = *self.stopping.borrow() && writer.record_bytes() < SEGMENT_BYTES;
+
             let snapshot = self.store.snapshot();
-            let metadata = Metadata::of(&snapshot, files);
-            let is_overdue = self.revision > writer.after() && saved_at.elapsed() >= IDLE_PERIOD;
-            let mut segment = None;
-            if writer.record_bytes() > 0 || is_overdue || saved.as_ref() != Some(&metadata) {
+            let now_us = self.clock.mark(snapshot.revision());
+            let is_behind = snapshot.revision() > self.revision;
+            let complete_us = if is_behind { self.clock.time_of(self.revision + 1).0 } else { now_us };
+            let before = std::mem::replace(&mut discontinuity, self.clock.discontinuity());
+            is_timed &= before == discontinuity && writer.after() >= discontinuity.revision;
+
+            let source = self.source.clone();
+            let metadata = Metadata::of(&snapshot, spawn_blocking(move || source.files()).await?);
+            let has_news = writer.record_bytes() > 0 || saved.as_ref() != Some(&metadata);
+            let mut collected = Collected { segment: None, untimed: None, complete_us };
+            if has_news || is_last || !is_timed || saved_at.elapsed() >= IDLE_PERIOD {
+                let stored = StoredSegment {
+                    revision: self.revision,
+                    time_us: complete_us - 1,
+                    after: writer.after(),
+                    bytes: 0,
+                };
+                if !is_timed {
+                    collected.untimed = Some(self.period_up_to(&stored));
+                }
                 let full = std::mem::replace(&mut writer, SegmentWriter::new(self.revision));
-                segment = Some(self.finish(full, snapshot, &metadata, saved.as_ref()));
+                collected.segment = Some(self.finish(full, stored, snapshot, &metadata, saved.as_ref()));
                 saved = Some(metadata);
                 saved_at = Instant::now();
+                is_timed = true;
             }
-            output.send(Collected { segment, complete_us }).await?;
+            output.send(collected).await?;
         }
         Ok(())
     }
 
-    /// Adds changes until the deadline, or until the segment is full. A segment ends with a whole revision.
+    /// The times between the previous segment and this one, whichever way the clock went.
+    fn period_up_to(&self, segment: &StoredSegment) -> UntimedPeriod {
+        let previous_us = self.previous.as_ref().map_or(0, |previous| previous.time_us);
+        UntimedPeriod {
+            after: segment.after,
+            from_us: previous_us.min(segment.time_us - 1),
+            to_us: previous_us.max(segment.time_us),
+        }
+    }
+
+    /// Adds changes until the deadline, until the segment is full, or until it has those from before a stop. A segment ends
+    /// with a whole revision.
     async fn read(&mut self, mut writer: SegmentWriter, deadline: Instant) -> Result<SegmentWriter> {
+        let mut stopped_at = None;
         // The time of a revision of which only a part is read, and that revision. All parts get the same time.
         let mut partial: Option<(i64, Revision)> = None;
-        while partial.is_some() || (writer.record_bytes() < SEGMENT_BYTES && Instant::now() < deadline) {
+        while partial.is_some() || writer.record_bytes() < SEGMENT_BYTES {
+            let is_stopping = *self.stopping.borrow();
             let latest = self.store.snapshot().revision();
+            let is_done = if is_stopping {
+                self.revision >= *stopped_at.get_or_insert(latest)
+            } else {
+                Instant::now() >= deadline
+            };
+            if is_done && partial.is_none() {
+                break;
+            }
             let next = self.cursor.next(READ_EVENTS_MAX);
             let batch = if latest > self.revision || partial.is_some() {
                 // A slow disk may take longer than a period.
                 next.await?
             } else {
-                let Ok(batch) = timeout_at(deadline, next).await else { break };
-                batch?
+                tokio::select! {
+                    batch = next => batch?,
+                    () = sleep_until(deadline) => continue,
+                    Ok(()) = self.stopping.changed() => continue,
+                }
             };
             self.revision = batch.progress;
             let timed = partial.or_else(|| batch.partial_revision().map(|at| (self.clock.time_of(at).0, at)));
@@ -119,11 +165,11 @@ impl Collector<'_> {
     fn finish(
         &mut self,
         writer: SegmentWriter,
+        stored: StoredSegment,
         snapshot: Snapshot,
         metadata: &Metadata,
         saved: Option<&Metadata>,
     ) -> (StoredSegment, Bytes) {
-        let stored = StoredSegment { revision: self.revision, time_us: now_us(), after: writer.after(), bytes: 0 };
         let has_files = saved.is_none_or(|saved| saved.files != metadata.files);
         let file = writer.finish(SegmentEnd {
             revision: stored.revision,
@@ -131,7 +177,7 @@ impl Collector<'_> {
             snapshot,
             has_leases: saved.is_none_or(|saved| saved.leases != metadata.leases),
             files: if has_files { metadata.files.encrypt(&self.source.keyring) } else { Bytes::new() },
-            previous: std::mem::replace(&mut self.previous, self.archive.name(&stored)),
+            previous: self.previous.replace(stored.clone()).map(|it| it.name(self.timeline)).unwrap_or_default(),
         });
         (StoredSegment { bytes: file.len() as u64, ..stored }, file)
     }

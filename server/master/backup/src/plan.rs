@@ -1,0 +1,90 @@
+//! The plan of a master's backups, and what the scheduled and the continuous ones share.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use raft_state::store::{ReadLevel, Store};
+use raft_state::{BackupTimeline, MetadataRecord, Snapshot};
+
+use crate::catalog::listing::Label;
+use crate::catalog::{Catalog, Timeline};
+use crate::name;
+use crate::retention::Retention;
+use crate::source::BackupSource;
+use crate::space::{Space, StoreDisk};
+use crate::status::BackupStatus;
+use crate::target::BackupTarget;
+use crate::wall_clock::WallClock;
+
+/// How long the store may take for a read or a write, through an election on slow links.
+const STORE_LIMIT: Duration = Duration::from_secs(30);
+/// A cluster's first leader draws the lineage with one write, which takes about this long.
+const LINEAGE_POLL: Duration = Duration::from_millis(20);
+
+/// When backups are made, and how they are kept.
+pub struct BackupPlan {
+    /// Where they are kept.
+    pub target: BackupTarget,
+    /// From one backup to the next.
+    pub every: Duration,
+    /// Which are kept.
+    pub retention: Retention,
+    /// Wraps the keys of Secrets. When empty, backups are made without the keys.
+    pub passphrase: Vec<u8>,
+    /// Whether backups hold the history of objects.
+    pub has_history: bool,
+    /// The space for the continuous backup; 0 turns it off.
+    pub continuous_bytes: u64,
+    /// The disk that backups must not fill.
+    pub store_disk: StoreDisk,
+    /// Gives backups their times.
+    pub clock: WallClock,
+}
+
+/// A plan on its master.
+pub(crate) struct BackupContext {
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) source: BackupSource,
+    pub(crate) plan: BackupPlan,
+    pub(crate) status: Arc<BackupStatus>,
+    /// Keeps two tasks from drawing a timeline each.
+    pub(crate) drawing: tokio::sync::Mutex<()>,
+}
+
+impl BackupContext {
+    pub(crate) async fn read_latest(&self) -> Result<Snapshot> {
+        self.store.read(ReadLevel::Linearizable, Instant::now() + STORE_LIMIT).await.context("reading the latest state")
+    }
+
+    /// Returns the name of the cluster's timeline, after the target has its lineage. The first leader draws it.
+    pub(crate) async fn register_timeline(&self) -> Result<String> {
+        let _drawing = self.drawing.lock().await;
+        let deadline = Instant::now() + STORE_LIMIT;
+        let lineage = loop {
+            let lineage = self.read_latest().await?.cluster_metadata().lineage(&self.source.cluster);
+            if lineage.is_some() || Instant::now() > deadline {
+                break lineage.context("the cluster has no lineage yet")?;
+            }
+            tokio::time::sleep(LINEAGE_POLL).await;
+        };
+
+        let stored = || self.store.snapshot().cluster_metadata().record::<BackupTimeline>();
+        if stored().is_none() {
+            self.store.propose(vec![BackupTimeline(rand::random()).command()], deadline).await?;
+        }
+        let name =
+            format!("{}.{}", name::plain(&self.source.cluster), stored().context("the timeline was not stored")?);
+        Label::of_lineage(&name, lineage).write(&self.plan.target).await?;
+        Ok(name)
+    }
+
+    /// What the target has of a timeline.
+    pub(crate) async fn list(&self, timeline: &str) -> Result<Timeline> {
+        Ok(Catalog::read(&self.plan.target).await?.into_timeline(timeline))
+    }
+
+    pub(crate) async fn space(&self) -> Space {
+        Space::of(&self.plan.target, &self.plan.store_disk).await
+    }
+}

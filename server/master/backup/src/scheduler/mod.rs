@@ -1,0 +1,59 @@
+//! The backup scheduler: runs the scheduled backups, the continuous backup and the probe of one master.
+
+mod probe;
+mod schedule;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_state::store::Store;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::continuous::ContinuousBackup;
+use crate::plan::{BackupContext, BackupPlan};
+use crate::source::BackupSource;
+use crate::status::BackupStatus;
+
+/// How long a master that stops waits for its last segment. A distant bucket needs less, and one that is down must not hold it up.
+const FLUSH_LIMIT: Duration = Duration::from_secs(3);
+
+/// Makes backups while its member leads, until it is dropped.
+pub struct BackupScheduler {
+    periodic: JoinSet<()>,
+    continuous: JoinSet<()>,
+    stop: watch::Sender<bool>,
+}
+
+impl BackupScheduler {
+    /// Reports to `status`. `place` is the target as people write it.
+    pub fn start(
+        store: Arc<dyn Store>,
+        source: BackupSource,
+        plan: BackupPlan,
+        place: String,
+        status: Arc<BackupStatus>,
+    ) -> Self {
+        status.plan(place, plan.every);
+        let context = Arc::new(BackupContext { store, source, plan, status, drawing: tokio::sync::Mutex::default() });
+        let mut periodic = JoinSet::new();
+        periodic.spawn(probe::run(context.clone()));
+        periodic.spawn(schedule::run(context.clone()));
+
+        let (stop, stopping) = watch::channel(false);
+        let mut continuous = JoinSet::new();
+        if context.plan.continuous_bytes > 0 {
+            continuous.spawn(ContinuousBackup::new(context, stopping).run());
+        }
+        Self { periodic, continuous, stop }
+    }
+
+    /// Saves the changes that the continuous backup lacks, and ends. The store must still serve watches.
+    pub async fn stop(mut self) {
+        self.periodic.abort_all();
+        self.stop.send_replace(true);
+        if tokio::time::timeout(FLUSH_LIMIT, self.continuous.join_next()).await.is_err() {
+            tracing::warn!("the last changes may not have reached the backup location");
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! Scheduled backups: the leader makes one whenever it is due, and prunes those of its own timeline.
+//!
+//! A new leader takes the first pause from the catalog. From then on the monotonic clock measures the pauses.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use tokio::time::Instant;
+
+use crate::catalog::listing::Label;
+use crate::name::{BackupName, StoredBackup};
+use crate::plan::BackupContext;
+use crate::status::BackupOperation;
+use crate::target_error::TargetErrorKind;
+use crate::{check, full, space};
+
+/// Where there is none yet, the first is made by a process of this age, or of one interval if that is shorter: a cluster that
+/// was made a moment ago holds nothing.
+const FIRST: Duration = Duration::from_secs(60);
+/// Pause after the first failure; twice as long after each that follows.
+const RETRY: Duration = Duration::from_secs(5);
+/// The longest pause, unless backups are made more often: a store that is away for an hour is not asked more than it can bear.
+const RETRY_MAX: Duration = Duration::from_secs(600);
+/// The interval between checks of the target during a transfer. Most transfers end before the first.
+const PROBE_EVERY: Duration = Duration::from_secs(15);
+/// A backup that is further ahead of this master's clock has a wrong time, or the clock has.
+const SKEW_MAX_S: u64 = 5;
+
+/// Runs until the store ends. A backup that has begun is finished after a loss of leadership, too: two backups do no harm.
+pub(super) async fn run(context: Arc<BackupContext>) {
+    let every = context.plan.every;
+    let first_due = Instant::now() + every.min(FIRST);
+    let mut store = context.store.status();
+    while store.wait_for(|now| now.leads).await.is_ok() {
+        let mut is_due = false;
+        let mut failures = 0;
+        while store.borrow().leads {
+            let begun = Instant::now();
+            let attempt = if is_due {
+                tokio::select! {
+                    made = make(&context) => made.map(|()| every.saturating_sub(begun.elapsed())),
+                    never = report_outage(&context) => never,
+                }
+            } else {
+                first_pause(&context, first_due).await
+            };
+            let pause = match attempt {
+                Ok(pause) => {
+                    context.status.set_result(BackupOperation::Scheduled, None);
+                    is_due = true;
+                    failures = 0;
+                    pause
+                }
+                Err(error) => {
+                    tracing::error!("no backup was made: {error:#}");
+                    context.status.count_failure(format!("{error:#}"));
+                    failures += 1;
+                    pause_after(failures, every)
+                }
+            };
+            if tokio::time::timeout(pause, store.wait_for(|now| !now.leads)).await.is_ok_and(|it| it.is_err()) {
+                return;
+            }
+        }
+        context.status.set_result(BackupOperation::Scheduled, None);
+    }
+}
+
+async fn first_pause(context: &BackupContext, first_due: Instant) -> Result<Duration> {
+    let all = context.list(&context.register_timeline().await?).await?.scheduled();
+    context.status.set_stored(&all);
+    Ok(match all.last() {
+        Some(last) => time_until_due(last.taken_s, context.plan.every, context.plan.clock.now_s()),
+        None => first_due.saturating_duration_since(Instant::now()),
+    })
+}
+
+async fn make(context: &BackupContext) -> Result<()> {
+    let plan = &context.plan;
+    let begun = Instant::now();
+    let timeline = context.register_timeline().await?;
+    make_room(context, &timeline).await?;
+
+    let snapshot = context.read_latest().await?;
+    let taken_s = plan.clock.now_s();
+    let name = BackupName::new(&context.source.cluster, taken_s, snapshot.revision());
+    let label = Label::of_scheduled(&timeline, taken_s, snapshot.revision());
+    let source = context.source.clone();
+    let passphrase = plan.passphrase.clone();
+    let history = if plan.has_history { context.store.history_table() } else { None };
+    let begin = move || Ok(source.backup(snapshot, taken_s, &passphrase)?.with_history(history));
+    label.write(&plan.target).await?;
+    let written = full::write(&plan.target, &name, begin).await;
+    if written.as_ref().is_err_and(|error| TargetErrorKind::of(error) != TargetErrorKind::Unavailable) {
+        // If this fails too, a label without its backup does no harm.
+        let _ = label.remove(&plan.target).await;
+    }
+    let checked = written?;
+
+    let mut all = context.list(&timeline).await?.scheduled();
+    let name = name.to_string();
+    all.sort_by_key(|backup| backup.name == name);
+    prune(context, &timeline, &mut all, 0).await;
+    context.status.set_stored(&all);
+    context.status.count_success(begun.elapsed());
+    tracing::info!(%name, bytes = checked.bytes, keys = checked.entries, kept = all.len(), "a backup is made");
+    Ok(())
+}
+
+/// Prunes before the backup if that would not fit. Only backups from before one that passes its check may go.
+async fn make_room(context: &BackupContext, timeline: &str) -> Result<()> {
+    let mut bytes = space::backup_bytes(context.store.snapshot()).await?;
+    if context.plan.has_history {
+        bytes = bytes.max(context.status.report().map_or(0, |report| report.last_bytes));
+    }
+    if bytes > context.space().await.for_file() {
+        let mut all = context.list(timeline).await?.scheduled();
+        while let [_, .., newest] = &all[..] {
+            match check::check(&context.plan.target, &newest.name, newest.revision).await {
+                Ok(_) => break,
+                Err(error) if TargetErrorKind::of(&error) == TargetErrorKind::Unavailable => return Err(error),
+                Err(_) => all.pop(),
+            };
+        }
+        prune(context, timeline, &mut all, bytes).await;
+    }
+    context.space().await.check(bytes)
+}
+
+/// A transfer is retried for ten minutes before it fails. Meanwhile, this reports a target that does not answer.
+async fn report_outage(context: &BackupContext) -> ! {
+    loop {
+        tokio::time::sleep(PROBE_EVERY).await;
+        if let Err(error) = context.plan.target.list(None).await {
+            context.status.set_result(BackupOperation::Scheduled, Some(format!("{error:#}")));
+        }
+    }
+}
+
+/// Removes expired backups from the target and from `all`, whose last one is verified. A target may forbid that: backups go on.
+async fn prune(context: &BackupContext, timeline: &str, all: &mut Vec<StoredBackup>, needed_bytes: u64) {
+    let plan = &context.plan;
+    let used_bytes = all.iter().map(|backup| backup.bytes).sum();
+    let bytes_max = context.space().await.for_scheduled(used_bytes).saturating_sub(needed_bytes);
+    if used_bytes > bytes_max {
+        tracing::warn!(used_bytes, bytes_max, "the disk has room for fewer backups than --backup-keep");
+    }
+    let removing = async {
+        for backup in plan.retention.expired(all, plan.clock.expiry_s(), bytes_max) {
+            plan.target.remove(&backup.name).await?;
+            all.retain(|kept| *kept != backup);
+            Label::of_scheduled(timeline, backup.taken_s, backup.revision).remove(&plan.target).await?;
+        }
+        anyhow::Ok(())
+    };
+    if let Err(error) = removing.await {
+        tracing::warn!("expired backups were not removed: {error:#}");
+    }
+}
+
+/// The time until a backup is due. The age of one from the future is unknown, so the next is due at once.
+fn time_until_due(last_s: u64, every: Duration, now_s: u64) -> Duration {
+    if last_s > now_s + SKEW_MAX_S {
+        return Duration::ZERO;
+    }
+    every.saturating_sub(Duration::from_secs(now_s.saturating_sub(last_s)))
+}
+
+fn pause_after(failures: u32, every: Duration) -> Duration {
+    let doubled = RETRY.saturating_mul(1 << (failures - 1).min(16));
+    doubled.min(RETRY_MAX).min(every)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_is_due_one_interval_after_the_last() {
+        let check = |last_s: u64, now_s: u64, expected: u64| {
+            assert_eq!(
+                time_until_due(last_s, Duration::from_secs(60), now_s).as_secs(),
+                expected,
+                "{last_s} at {now_s}"
+            );
+        };
+        check(100, 100, 60);
+        check(100, 130, 30);
+        check(100, 160, 0);
+        check(100, 900, 0);
+        check(100, 98, 60);
+        check(100, 40, 0);
+    }
+
+    #[test]
+    fn pauses_after_failures_grow() {
+        let check = |failures: u32, every_s: u64, expected: u64| {
+            assert_eq!(pause_after(failures, Duration::from_secs(every_s)).as_secs(), expected, "{failures}");
+        };
+        check(1, 3600, 5);
+        check(2, 3600, 10);
+        check(20, 3600, 600);
+        check(3, 10, 10);
+    }
+}

@@ -1,0 +1,175 @@
+//! The properties: a restore equals the model or refuses, and it does not refuse what the catalog shows as covered.
+
+use rand::Rng;
+use rand::seq::{IndexedRandom, IteratorRandom};
+use tempfile::TempDir;
+use trireme_backup::catalog::Catalog;
+use trireme_backup::recovery::{ClusterFiles, SECRETS_KEY};
+use trireme_backup::restore::{self, RecoveredState, RestorePoint, Selection};
+use trireme_pki::keyring::Keyring;
+
+use crate::model::ModelState;
+use crate::world::{MASTERS, World, target};
+
+pub const DRILL_CA: u64 = u64::MAX;
+
+/// Counts that show that the properties are not met by refusing.
+#[derive(Debug, Default)]
+pub struct Tally {
+    pub restored: u64,
+    pub refused: u64,
+    pub covered: u64,
+}
+
+/// Any time or revision that any cluster had.
+pub fn any_point(world: &mut World) -> RestorePoint {
+    let periods = world.model.values().flat_map(|cluster| &cluster.periods);
+    let (times, revision) = periods.choose(&mut world.random).unwrap();
+    if world.random.random_ratio(1, 4) {
+        RestorePoint::Revision(*revision)
+    } else {
+        RestorePoint::Time(world.random.random_range(times.clone()))
+    }
+}
+
+/// Restores with the present key, and compares the result with the model. `None` is a refusal.
+pub async fn restore(
+    world: &World,
+    copy: &TempDir,
+    point: RestorePoint,
+    cluster: Option<&str>,
+    tally: &mut Tally,
+) -> Option<RecoveredState> {
+    restore_with(
+        world,
+        copy,
+        &Selection { point, accepts_nearest: false, cluster, keyring: Some(&world.keyring()) },
+        tally,
+    )
+    .await
+}
+
+async fn restore_with(
+    world: &World,
+    copy: &TempDir,
+    selection: &Selection<'_>,
+    tally: &mut Tally,
+) -> Option<RecoveredState> {
+    let target = target(copy.path().into());
+    let Ok(state) = restore::read(&target, selection).await else {
+        tally.refused += 1;
+        return None;
+    };
+    tally.restored += 1;
+
+    let given = selection.keyring.unwrap();
+    for files in state.files.iter().filter_map(|files| ClusterFiles::decrypt(files, given)) {
+        assert!(
+            given.has_keys_of(&Keyring::parse(&files.tls[SECRETS_KEY], "").unwrap()),
+            "an old key reveals a later one"
+        );
+    }
+    let point = selection.point;
+    let model = &world.model[&state.cluster];
+    let revision = state.contents.scalars.revision;
+    let found = ModelState::of(&state, &world.keyring()).expect("the present key opens everything");
+    assert!(
+        found.objects == model.states[&revision].objects,
+        "{point:?} gives other objects than revision {revision} had"
+    );
+
+    // What the location knows of each cluster, in the order of the model.
+    let mut timelines = Catalog::read(&target).await.unwrap().timelines;
+    timelines.retain(|timeline| !world.model[&timeline.cluster].is_drill);
+    timelines.sort_by(|a, b| a.cluster.cmp(&b.cluster));
+    let newest = timelines.last()?;
+    match point {
+        RestorePoint::Revision(asked) => assert_eq!(revision, asked),
+        RestorePoint::Time(time_us) => {
+            let is_backup = timelines.iter().flat_map(|it| it.scheduled()).any(|it| it.taken_us() == time_us);
+            assert!(is_backup || model.had(revision, time_us), "{point:?} gives another moment: revision {revision}");
+        }
+        RestorePoint::Latest => {
+            assert_eq!(state.cluster, newest.cluster, "the latest state is that of another cluster");
+            assert!(revision == newest.last().revision || !state.warnings.is_empty(), "a loss is not named");
+        }
+    }
+
+    if !world.has_damage && !model.is_drill {
+        for timeline in &timelines {
+            let known = &world.model[&timeline.cluster].states[&timeline.last().revision];
+            assert!(found.revoked.is_superset(&known.revoked), "{point:?} forgets a revocation");
+        }
+        let known = &world.model[&newest.cluster].states[&newest.last().revision];
+        let is_in_doubt = world.may_be_ambiguous && !state.warnings.is_empty();
+        assert!(found.ca != DRILL_CA && (found.ca >= known.ca || is_in_doubt), "{point:?} gives another CA");
+    }
+    Some(state)
+}
+
+/// Works until the leader reports that the present state is restorable.
+pub async fn await_backup(world: &mut World) {
+    // The longest pause after a failure is a minute.
+    for _ in 0..30 {
+        world.work(1, 4100).await;
+        let report = world.cluster.masters[&world.cluster.leader].status.report().unwrap();
+        let copy = world.gather(world.cluster.leader..world.cluster.leader + 1);
+        let timelines = Catalog::read(&target(copy.path().into())).await.unwrap().timelines;
+        let reached =
+            timelines.iter().find(|it| it.cluster == world.cluster.name).and_then(|it| it.latest_restorable());
+        if report.failing.is_empty()
+            && !report.is_starting
+            && report.restorable_s + 5 >= world.now_s()
+            && reached.is_some_and(|it| it.revision == world.cluster.revision())
+        {
+            return;
+        }
+    }
+    panic!("the backups do not recover");
+}
+
+/// Tries any moments with any keys, and the edges and the inside of what is covered.
+pub async fn try_restores(world: &mut World, tally: &mut Tally) {
+    let has_drill = world.model.values().any(|cluster| cluster.is_drill);
+    let is_whole = has_drill || world.random.random_ratio(3, 4);
+    let copy = world.gather(0..if is_whole { MASTERS } else { 1 });
+    for number in 0..6 {
+        let point = if number == 0 { RestorePoint::Latest } else { any_point(world) };
+        let keyring = world.keyrings.choose(&mut world.random).unwrap().clone();
+        restore_with(
+            world,
+            &copy,
+            &Selection { point, accepts_nearest: false, cluster: None, keyring: Some(&keyring) },
+            tally,
+        )
+        .await;
+    }
+
+    let timelines = Catalog::read(&target(copy.path().into())).await.unwrap().timelines;
+    let covered = timelines.iter().flat_map(|it| it.covered_times().into_iter().map(|times| (it.name.as_str(), times)));
+    for (timeline, times) in covered.choose_multiple(&mut world.random, 2) {
+        for time_us in [*times.start(), *times.end(), world.random.random_range(times)] {
+            let cluster = world.may_be_ambiguous.then_some(timeline);
+            let state = restore(world, &copy, RestorePoint::Time(time_us), cluster, tally).await;
+            assert!(state.is_some() || world.has_damage, "{time_us} is shown as covered, and refused");
+            tally.covered += 1;
+        }
+    }
+}
+
+/// The backups recover from whatever has happened, and an orderly stop then loses nothing.
+pub async fn stop_and_restore(world: &mut World, tally: &mut Tally) {
+    let scheduled = |world: &World| world.cluster.masters[&world.cluster.leader].status.report().unwrap().last_name;
+    await_backup(world).await;
+    let before = scheduled(world);
+    world.work(2, 16_000).await;
+    assert_ne!(scheduled(world), before, "scheduled backups have stopped");
+
+    await_backup(world).await;
+    world.write(8).await;
+    let leader = world.cluster.masters.remove(&world.cluster.leader).unwrap();
+    world.during(leader.scheduler.stop()).await;
+    let copy = world.gather(0..MASTERS);
+    let state = restore(world, &copy, RestorePoint::Latest, Some(&world.cluster.name), tally).await.expect("a restore");
+    assert_eq!(state.contents.scalars.revision, world.cluster.revision(), "{:?}", state.warnings);
+}
