@@ -126,6 +126,8 @@ async fn restore(round: &Round, f: &'static str, input: Value, at: Option<String
                 command
                     .args(["snapshot", "restore", "--masters=1", "--nodes=0", "--output=json"])
                     .arg(folder.join("backups"));
+                // Faults leave gaps. The checker decides whether an earlier state is justified.
+                command.arg("--nearest");
                 command.arg("--recovery-key").arg(folder.join("authority")).arg("--dir").arg(dir);
                 let output =
                     command.arg(format!("--base-port={port}")).args(at.map(|at| format!("--at={at}"))).output()?;
