@@ -30,6 +30,8 @@ const WITH_A_CLUSTER: &[&str] = &[
     "docs/start/clients.md",
     "docs/start/envtest.md",
 ];
+/// Pages whose blocks marked `systemd` are run by tests/machines/lifecycle/test_disasters.py.
+const DISASTERS: [&str; 2] = ["docs/operate/lost-cluster.md", "docs/operate/stolen-key.md"];
 /// Pages that also start clusters beside the first, in blocks marked `apart`.
 const APART: [&str; 2] = ["docs/operate/backups.md", "docs/reference/etcd.md"];
 /// Pages with blocks marked `systemd`: tests/machines/lifecycle/test_start_pages.py runs those of the start pages, and
@@ -224,6 +226,7 @@ fn every_command_block_is_run_by_a_test() {
                         let is_run = match need.as_str() {
                             "systemd" if RUNBOOKS.contains(&page.as_str()) => true,
                             "apart" => APART.contains(&page.as_str()),
+                            "systemd" if DISASTERS.contains(&page.as_str()) => true,
                             "docker" => page == pages::CONTAINERS,
                             // tests/machines/test_node.py has these commands, with an image that is made there.
                             "containers" => page == "docs/start/local.md",
