@@ -20,6 +20,8 @@ use tests_e2e::cluster::{Cluster, binary};
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Builds keep the history of objects from this level on.
 const HISTORY_LEVEL: u64 = 7;
+/// Builds make a continuous backup from this level on.
+const CONTINUOUS_LEVEL: u64 = 10;
 /// A restore raises all revisions by this, also those of the history.
 const RESTORE_BUMP: u64 = 1_000_000_000;
 const CORE: &str = "/api/v1/namespaces/default";
@@ -27,7 +29,7 @@ const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const REPLICA_SETS: &str = "/apis/apps/v1/namespaces/default/replicasets";
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 /// What an archive has of a cluster's folder. Certificates are left out: they expire.
-const ARCHIVED: [&str; 5] = ["cluster.json", "m1/data", "pki/secrets.key", "backup", "objects.json"];
+const ARCHIVED: [&str; 6] = ["cluster.json", "backups", "m1/data", "pki/secrets.key", "backup", "objects.json"];
 
 fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures")
@@ -85,9 +87,11 @@ fn objects() -> [Vec<(String, Value)>; 2] {
     [always, later]
 }
 
-/// A cluster of a release, killed after it has left `backup` and its answers, `objects.json`, in its folder. Also its level.
+/// A cluster of a release, killed after it has left `backup`, `backups` and its answers, `objects.json`, in its folder. Also its level.
 async fn written_by(release: &Build) -> Result<(Cluster, u64)> {
-    let cluster = Cluster::started_by(&release.binary, 1, 0, &[])?;
+    let location = tempfile::tempdir()?;
+    let variables = [("TRIREME_BACKUP_TO", location.path().to_str().context("a path")?)];
+    let cluster = Cluster::started_by(&release.binary, 1, 0, &variables)?;
     let client = cluster.client(0).await?;
     let [always, mut later] = objects();
     if client.get(DEFINITIONS).await?.status == StatusCode::NOT_FOUND {
@@ -129,10 +133,16 @@ async fn written_by(release: &Build) -> Result<(Cluster, u64)> {
         .args(["snapshot", "save", "backup", "--dir=."])
         .args(history)
         .current_dir(cluster.dir()))?;
+    if level >= CONTINUOUS_LEVEL {
+        let mark = json!({"metadata": {"name": "backed-up"}});
+        crate::backups::write_and_back_up(&cluster, location.path(), &format!("{CORE}/configmaps"), mark).await?;
+        client.delete(&format!("{CORE}/configmaps/backed-up")).await?.success()?;
+    }
     // Killed, so that the log has entries which the state on disk lacks.
     cluster.kill("m1")?;
     // By this build: a release's `down` returns while the ports are still taken.
     cluster.local(&["down"])?;
+    run(Command::new("cp").arg("-r").arg(location.path()).arg(cluster.dir().join("backups")))?;
     Ok((cluster, level))
 }
 
@@ -148,13 +158,17 @@ fn includes(found: &Value, expected: &Value) -> bool {
 }
 
 /// Checks that a cluster has the objects that a release noted in `folder`, and that its controllers go on with them.
-async fn check_objects(cluster: &Cluster, folder: &Path, revision_bump: u64) -> Result<()> {
+/// `history_bump` is what was added to the revisions of the history; `None` for a continuous backup, which has none.
+async fn check_objects(cluster: &Cluster, folder: &Path, history_bump: Option<u64>) -> Result<()> {
     let client = cluster.client(0).await?;
     let expected = read_json(&folder.join("objects.json"))?;
     let expected = expected.as_object().filter(|objects| !objects.is_empty()).context("objects")?;
     for (path, object) in expected {
         let path = match path.strip_prefix("/trireme/at/").and_then(|rest| rest.split_once('/')) {
-            Some((revision, rest)) => format!("/trireme/at/{}/{rest}", revision.parse::<u64>()? + revision_bump),
+            Some((revision, rest)) => {
+                let Some(bump) = history_bump else { continue };
+                format!("/trireme/at/{}/{rest}", revision.parse::<u64>()? + bump)
+            }
             None => path.clone(),
         };
         wait_for(&client, &path, |found| includes(found, object)).await.with_context(|| format!("not {object}"))?;
@@ -167,12 +181,19 @@ async fn check_objects(cluster: &Cluster, folder: &Path, revision_bump: u64) -> 
 }
 
 async fn check_backup(folder: &Path) -> Result<()> {
+    if folder.join("backups/continuous").exists() {
+        check_restore(folder, "backups", None).await?;
+    }
+    check_restore(folder, "backup", Some(RESTORE_BUMP)).await
+}
+
+async fn check_restore(folder: &Path, source: &str, history_bump: Option<u64>) -> Result<()> {
     let restored = Cluster::from(1, 0, |dir, port| {
         let mut command = Command::new(binary());
-        command.args(["snapshot", "restore", "backup", "--masters=1", "--nodes=0", "--secrets-key=pki/secrets.key"]);
+        command.args(["snapshot", "restore", source, "--masters=1", "--nodes=0", "--secrets-key=pki/secrets.key"]);
         run(command.arg(format!("--base-port={port}")).arg("--dir").arg(dir).current_dir(folder))
     })?;
-    check_objects(&restored, folder, RESTORE_BUMP).await.context("restored from the backup")
+    check_objects(&restored, folder, history_bump).await.with_context(|| format!("restored from {source}"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -189,7 +210,7 @@ async fn folders_and_backups_of_each_release_open() -> Result<()> {
                 .current_dir(cluster.dir()))?;
         }
         cluster.local(&["up"]).with_context(from)?;
-        check_objects(&cluster, cluster.dir(), 0).await.with_context(from)?;
+        check_objects(&cluster, cluster.dir(), Some(0)).await.with_context(from)?;
         check_backup(cluster.dir()).await.with_context(from)?;
     }
     Ok(())
@@ -199,7 +220,7 @@ async fn folders_and_backups_of_each_release_open() -> Result<()> {
 async fn archived_folders_and_backups_open() -> Result<()> {
     let mut archives = fs::read_dir(fixtures())?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     archives.retain(|path| path.is_file());
-    ensure!(archives.len() >= 3, "the archives are found: {archives:?}");
+    ensure!(archives.len() >= 4, "the archives are found: {archives:?}");
     for archive in archives {
         let from = || format!("from {}", archive.display());
         let folder = tempfile::tempdir()?;
@@ -217,7 +238,7 @@ async fn archived_folders_and_backups_open() -> Result<()> {
         settings["cluster_id"] = read_json(&old("cluster.json"))?["cluster_id"].take();
         fs::write(new("cluster.json"), settings.to_string())?;
         cluster.local(&["up"]).with_context(from)?;
-        check_objects(&cluster, folder.path(), 0).await.with_context(from)?;
+        check_objects(&cluster, folder.path(), Some(0)).await.with_context(from)?;
         check_backup(folder.path()).await.with_context(from)?;
     }
     Ok(())
