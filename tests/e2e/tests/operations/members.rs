@@ -250,3 +250,31 @@ async fn full_store_restarts_and_clears_by_deletion() -> anyhow::Result<()> {
     client.delete(NAMESPACE).await?.success()?;
     create_eventually(&client, PATH, &large).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_store_accepts_remedies_only_from_administrators() -> anyhow::Result<()> {
+    const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
+    const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
+    let cluster = Cluster::with_variables(1, 0, &[("TRIREME_MEMORY_BUDGET", "4Mi")])?;
+    let client = cluster.client(0).await?;
+    let large = json!({"metadata": {"generateName": "large"}, "data": {"text": "x".repeat(100_000)}});
+    client.post(PATH, &json!({"metadata": {"name": "settings"}})).await?.success()?;
+    for _ in 0..45 {
+        client.post(PATH, &large).await?;
+    }
+    assert_eq!(client.post(PATH, &large).await?.status, 507);
+
+    for (user, bindings, expected) in
+        [("tenant", "namespaces/default/rolebindings", [507, 507]), ("operator", "clusterrolebindings", [200, 201])]
+    {
+        let role = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"});
+        let binding =
+            json!({"metadata": {"name": user}, "roleRef": role, "subjects": [{"kind": "User", "name": user}]});
+        client.post(&format!("{RBAC}/{bindings}"), &binding).await?.success()?;
+        let client = cluster.client(0).await?.impersonating(Some(user));
+        let patched = client.merge(&format!("{PATH}/settings"), &json!({"data": {"a": "x".repeat(500)}})).await?;
+        let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": {"count/configmaps": "10"}}});
+        assert_eq!([patched.status, client.post(QUOTAS, &quota).await?.status], expected, "{user}");
+    }
+    Ok(())
+}

@@ -1,9 +1,14 @@
 //! Tests of watches.
 
+use std::time::{Duration, Instant};
+
 use api_proto::etcd::etcdserverpb as pb;
 use bytes::Bytes;
 use pb::watch_create_request::FilterType;
 use pb::watch_request::RequestUnion;
+use raft_state::ClusterSetting;
+use raft_state::store::Store;
+use tests_solo::Solo;
 
 use crate::client::{Stream, TestServer};
 
@@ -91,6 +96,43 @@ async fn watch_reports_later_events() {
     put(&server, "a", "1").await;
     delete(&server, "a").await;
     assert_eq!(events(&mut stream, 2).await, "a=1@4 -a@5");
+}
+
+#[tokio::test]
+async fn large_revision_comes_whole_or_cancels_the_watch() {
+    // The events of all keys take 11 MB or 50 MB, and this master allows 32 MiB.
+    for (value_bytes, fits) in [(1000, true), (5000, false)] {
+        let store = Solo::new();
+        let deadline = Instant::now() + Duration::from_secs(600);
+        store.propose(vec![ClusterSetting::VoterMemory.command(256 << 20)], deadline).await.unwrap();
+        let server = TestServer::over(store, None);
+        for number in 0..4500 {
+            put(&server, &format!("k{number:04}"), &"v".repeat(value_bytes)).await;
+        }
+        let ranges = [("k", "l", 4500), ("k0000", "", 1), ("k4499", "", 1), ("k1900", "k2100", 200)];
+        let watch = async |start_revision| {
+            let mut streams = Vec::new();
+            for (first, end, count) in ranges {
+                let mut stream = open(&server).await;
+                create(&stream, pb::WatchCreateRequest { start_revision, ..of(first, end) });
+                assert_eq!(next(&mut stream).await, "#0 created");
+                streams.push((stream, first, count));
+            }
+            streams
+        };
+        let synced = watch(0).await;
+        let request = pb::DeleteRangeRequest { key: key("k"), range_end: key("l"), ..Default::default() };
+        let _: pb::DeleteRangeResponse = server.call("/etcdserverpb.KV/DeleteRange", request).await.unwrap();
+
+        for (mut stream, first, count) in synced.into_iter().chain(watch(4502).await) {
+            let response: pb::WatchResponse = stream.next().await.expect("a response");
+            if fits || first != "k" {
+                assert_eq!(response.events.len(), count, "{first} {value_bytes}");
+            } else {
+                assert_eq!(line(&response), "#0 canceled compacted:4503");
+            }
+        }
+    }
 }
 
 #[tokio::test]
