@@ -4,10 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, Weak};
 
-use raft_state::bulk_deletion::BulkDeletion;
 use raft_state::event::CHANGE_OVERHEAD_BYTES;
 use raft_state::history::{ChangePage, History, StoredChange, StoredVersion, walk_back};
 use raft_state::object_history::{HistoryTable, Rows};
+use raft_state::state_delta::bulk_deletion::BulkDeletion;
 use raft_state::store::BoxFuture;
 use raft_state::{Keyring, Revision, RevisionKey, Snapshot, State, StateDelta, VersionRecord, WatchCache};
 use rocksdb::checkpoint::Checkpoint;

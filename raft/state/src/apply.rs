@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use planted_bugs::planted;
 
-use crate::bulk_deletion::{BulkDeletion, tombstone};
 use crate::cluster_metadata::ClusterMetadataChange;
 use crate::cluster_metadata::request_table::RequestTable;
 use crate::command::{Action, Command, CommandId, Expect, ObjectCommand, SequencedCommand};
@@ -21,6 +20,7 @@ use crate::payload::Payload;
 use crate::retry_window::RetryWindow;
 use crate::scalars::Scalars;
 use crate::snapshot::Snapshot;
+use crate::state_delta::bulk_deletion::{BulkDeletion, tombstone};
 use crate::state_delta::{StateDelta, merge};
 use crate::state_hash::digest_scalars;
 use crate::store::memory_budget::{OVERHEAD_BYTES, entry_bytes};

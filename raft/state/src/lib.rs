@@ -11,7 +11,6 @@
 //! - a transaction takes one revision, and makes all of its changes or none.
 
 pub mod apply;
-pub mod bulk_deletion;
 pub mod charge;
 pub mod cluster_metadata;
 pub mod command;

@@ -1,7 +1,9 @@
 //! The state delta of a log entry: everything that applying it changed, to be written to disk.
 
+pub mod bulk_deletion;
+
+use self::bulk_deletion::BulkDeletion;
 use crate::Revision;
-use crate::bulk_deletion::BulkDeletion;
 use crate::cluster_metadata::ClusterMetadataChange;
 use crate::lease::Lease;
 use crate::object_history::HistoryDelta;
