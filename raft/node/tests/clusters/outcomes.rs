@@ -68,8 +68,13 @@ async fn a_stopping_member_says_which_writes_may_still_be_applied() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_that_found_no_leader_is_not_applied_later() {
     let mut cluster = Cluster::start(3).await;
+    cluster.settle().await;
     let follower = cluster.follower().await;
-    for other in (1..=3).filter(|id| *id != follower) {
+    // The leader dies last. Otherwise the follower may be elected in between, and log the write itself.
+    let leader = cluster.leader().await;
+    let mut others: Vec<u64> = (1..=3).filter(|id| *id != follower).collect();
+    others.sort_by_key(|id| *id == leader);
+    for other in others {
         cluster.kill(other).await;
     }
     let node = cluster.node(follower).clone();
