@@ -249,9 +249,17 @@ impl WatchCache {
         if planted!(DeletionLostInHistory) {
             page.retain(|stored| stored.record.payload.is_some());
         }
-        let event = |stored: &StoredChange| match stored.at.revision <= floor {
-            true => stored.event_without_previous(&*self.keyring),
-            false => stored.event(&*self.keyring),
+        let latest = self.snapshot();
+        let event = |stored: &StoredChange| {
+            let mut event = match stored.at.revision <= floor {
+                true => stored.event_without_previous(&*self.keyring),
+                false => stored.event(&*self.keyring),
+            }?;
+            // The controllers keep entries, which must not be second copies of the live ones.
+            if let Some(live) = latest.get(&event.entry.key).filter(|live| live.revision_key() == stored.at) {
+                event.entry = live.clone();
+            }
+            Some(event)
         };
         match page.iter().map(event).collect() {
             Some(events) => Ok((events, rest)),

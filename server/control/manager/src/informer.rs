@@ -27,6 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const COALESCE_MAX: Duration = Duration::from_secs(1);
 /// The most objects whose events wait. Applying this many takes some ten milliseconds at the start of an epoch.
 const PENDING_MAX: usize = 4096;
+/// The most bytes of such events. Meanwhile the view keeps the versions that they replace.
+const PENDING_BYTES_MAX: usize = 4 << 20;
 /// Between two requests for the leader's timers: about the time of an election.
 const TIMERS_RETRY: Duration = Duration::from_secs(1);
 
@@ -40,6 +42,7 @@ pub(super) struct Informer {
     clock: Arc<Clock>,
     /// The last event of each key that is not applied yet.
     pending: BTreeMap<Bytes, Event>,
+    pending_bytes: usize,
     /// The revision up to which events are applied or pending.
     progress: Revision,
 }
@@ -57,6 +60,7 @@ impl Informer {
             cursor: options.store.watch(b"/registry/", snapshot.revision()).ok(),
             clock,
             pending: BTreeMap::new(),
+            pending_bytes: 0,
             progress: snapshot.revision(),
         }
     }
@@ -84,6 +88,8 @@ impl Informer {
     /// Starts from a snapshot, after the history was compacted or a Raft snapshot was installed. The timers are dropped, because
     /// the events that were missed may have ended their conditions.
     fn restart(&mut self, options: &Options) {
+        // Two views may not fit in memory.
+        self.view = View::default();
         *self = Self::new(options, self.clock.clone(), None);
     }
 
@@ -95,6 +101,7 @@ impl Informer {
         let mut ages = Box::pin(leader_timers(runtime).fuse());
         let mut apply_timer = runtime.sleep(COALESCE_MAX);
         loop {
+            let latest = options.store.snapshot().revision();
             let has_pending = !self.pending.is_empty();
             tokio::select! {
                 biased;
@@ -105,7 +112,8 @@ impl Informer {
                     if !has_pending {
                         apply_timer = runtime.sleep(COALESCE_MAX);
                     }
-                    let has_more = batch.events.len() >= EVENTS_MAX;
+                    // A batch from disk is short, however far the informer lags.
+                    let has_more = batch.progress < latest;
                     self.add(options, batch);
                     if !has_more {
                         runtime.sleep(POLL_INTERVAL).await;
@@ -136,6 +144,7 @@ impl Informer {
             if key.starts_with(nodes.as_bytes()) && self.pending.contains_key(&key) {
                 self.apply_pending(options);
             }
+            self.pending_bytes += event.entry.value_len();
             // Nothing here reads the version before, which would stay in memory.
             let before = self.pending.insert(key, Event { previous: None, ..event });
             // After a deletion the key belongs to another object: the deletion must be applied too.
@@ -144,12 +153,16 @@ impl Informer {
             }
         }
         self.progress = self.progress.max(batch.progress);
-        if self.pending.len() >= PENDING_MAX {
+        if self.pending.len() >= PENDING_MAX || self.pending_bytes >= PENDING_BYTES_MAX {
             self.apply_pending(options);
+        } else {
+            // An old snapshot would keep all replaced versions, also those of etcd's API.
+            self.view.advance(self.view.revision(), options.store.snapshot());
         }
     }
 
     fn apply_pending(&mut self, options: &Options) {
+        self.pending_bytes = 0;
         for event in std::mem::take(&mut self.pending).into_values() {
             self.apply(&event);
         }
