@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use raft_state::store::{BoxFuture, DiskReadLimit, DiskReadPermit, PastRead, PastState, ReadError, Store};
 
+use crate::pool::PRESSURE_DIVISOR;
 use crate::{Account, NoRoom, Reservation, Stage};
 
 /// What one read from disk takes: a page of 1 MiB and the value that ends it, partly twice while they are decoded.
@@ -32,17 +33,23 @@ impl Account {
         read: PastRead,
         deadline: Instant,
     ) -> Result<(PastState, Reservation), PastError> {
-        let most = read.bytes_max.min(self.request_bytes_max());
-        let mut bytes_max = most.min(PAGE_BYTES / 4);
+        let mut bytes_max = read.bytes_max.min(PAGE_BYTES / 4);
         loop {
             let room = self.reserve(Stage::Selection, bytes_max + PAGE_BYTES, deadline).await;
             let mut room = room.map_err(PastError::NoRoom)?;
+            let (most, refusal) = match self.pool().is_under_pressure() {
+                true => (self.request_bytes_max() / PRESSURE_DIVISOR, NoRoom::Busy),
+                false => (self.request_bytes_max(), NoRoom::TooLarge),
+            };
+            let most = most.min(read.bytes_max);
+            bytes_max = bytes_max.min(most);
+
             let state = store.read_past(PastRead { bytes_max, ..read.clone() }, deadline).await;
             let state = state.map_err(PastError::Read)?;
             if state.cut_after.is_some() && bytes_max < most {
                 bytes_max = most.min(bytes_max * GROWTH);
             } else if state.cut_after.is_some() && read.bytes_max == usize::MAX {
-                return Err(PastError::NoRoom(NoRoom::TooLarge));
+                return Err(PastError::NoRoom(refusal));
             } else {
                 room.resize(state.loaded_bytes);
                 return Ok((state, room));

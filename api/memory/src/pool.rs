@@ -31,7 +31,7 @@ pub(crate) const LANE_PERCENTS: [usize; 5] = [20, 25, 25, 20, 10];
 /// The size of a pool until its master's memory is known: that of a master with 16 GiB.
 const DEFAULT_BYTES: usize = 4 << 30;
 /// Under pressure, the stages get this fraction of their lanes.
-const PRESSURE_DIVISOR: usize = 4;
+pub(crate) const PRESSURE_DIVISOR: usize = 4;
 
 /// The memory of all requests of one process.
 pub struct Pool {

@@ -14,6 +14,15 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 #[cfg_attr(not(feature = "one-allocator"), unsafe(export_name = "_rjem_malloc_conf"))]
 static MALLOC_CONF: &[u8] = b"background_thread:true,percpu_arena:percpu,narenas:1024,dirty_decay_ms:2000,muzzy_decay_ms:0,slab_sizes:1024-1024:8|2048-2048:8|4096-4096:8\0";
 
+/// Makes jemalloc give back its free pages without delay.
+#[expect(unsafe_code, reason = "jemalloc has only a C interface for it")]
+pub fn purge() {
+    use std::ptr::null_mut;
+
+    // SAFETY: this control reads and writes no value. The number stands for all arenas.
+    unsafe { tikv_jemalloc_sys::mallctl(c"arena.4096.purge".as_ptr(), null_mut(), null_mut(), null_mut(), 0) };
+}
+
 /// Turns transparent huge pages off for this process and its children. With them, each arena takes megabytes however little it
 /// holds. jemalloc's own option covers only half of that memory.
 pub fn disable_huge_pages() {

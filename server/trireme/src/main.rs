@@ -24,6 +24,7 @@ fn main() -> ExitCode {
     allocators::configure_glibc();
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
     static_glibc::use_builtin_name_services();
+    trireme_process::heap::PURGE.get_or_init(|| allocators::purge);
     trireme_pki::tls::install_provider();
     panic_boundary::install_hook();
     let ready = if planted_bugs::ACTIVE && std::env::var_os(planted_bugs::VARIABLE).is_none() {

@@ -4,6 +4,7 @@ pub mod clock;
 pub mod config_errors;
 pub mod config_file;
 pub mod confirmation;
+pub mod heap;
 pub mod log_filter;
 pub mod open_files;
 pub mod shutdown;

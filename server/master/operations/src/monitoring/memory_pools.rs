@@ -12,7 +12,7 @@ use api_rest::Api;
 use raft_node::Node;
 use raft_state::store::Store;
 use raft_state::store::memory_budget::default_budget;
-use trireme_process::units;
+use trireme_process::heap;
 
 use super::memory_limit::memory_limit_bytes;
 
@@ -68,9 +68,12 @@ impl MemoryPools {
                 }
             }
             let mut pause = READ_LIMIT_EVERY;
-            if let Some(heap) = heap_bytes()
+            if let Some(mut heap) = heap::resident_bytes()
                 && self.limit() > 0
             {
+                if heap > heap_threshold(self.limit(), true) {
+                    heap = heap::live_bytes().unwrap_or(heap);
+                }
                 self.resize(heap);
                 let free = heap_threshold(self.limit(), false).saturating_sub(heap);
                 pause = pause.min(Duration::from_millis(PAUSE_MIN_MS.max(free / GROWTH_BYTES_PER_MS)));
@@ -108,7 +111,7 @@ impl MemoryPools {
             row("store", store.map_or(0, |store| store.used_bytes), store.map_or(0, |store| store.budget_bytes)),
             row("cache", self.api.as_ref().map_or(0, |api| api.cache.used_bytes() as u64), self.cache_bytes()),
             row("requests", self.requests.used_bytes() as u64, self.requests.capacity_bytes() as u64),
-            row("heap", heap_bytes().unwrap_or(0), heap_threshold(self.limit(), false)),
+            row("heap", heap::resident_bytes().unwrap_or(0), heap_threshold(self.limit(), false)),
         ]
     }
 
@@ -126,11 +129,4 @@ fn request_bytes(limit_bytes: u64) -> u64 {
 fn heap_threshold(limit_bytes: u64, is_under_pressure: bool) -> u64 {
     let percent = if is_under_pressure { PRESSURE_ENDS_PERCENT } else { PRESSURE_BEGINS_PERCENT };
     limit_bytes.saturating_sub(CODE_BYTES) / 100 * percent
-}
-
-/// The resident memory that is not backed by files. Both allocators return what is free within seconds.
-fn heap_bytes() -> Option<u64> {
-    let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let pages = |field: usize| statm.split(' ').nth(field)?.parse::<u64>().ok();
-    Some(pages(1)?.saturating_sub(pages(2)?) * units::page_bytes())
 }
