@@ -39,6 +39,11 @@ impl raft_state::Keyring for Keyring {
     fn seal(&self, key: &[u8], json: &[u8], splice_at: u32) -> Payload {
         self.seal_with(self.active(), key, json, splice_at)
     }
+
+    fn keyed_digests(&self, message: &[u8]) -> Vec<[u8; 16]> {
+        let tags = self.keys.iter().rev().map(|key| hmac::sign(&key.digest_key, message));
+        tags.map(|tag| std::array::from_fn(|index| tag.as_ref()[index])).collect()
+    }
 }
 
 impl Keyring {
@@ -56,11 +61,6 @@ impl Keyring {
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(key), &mut buffer)
             .expect("an object is far below the cipher's limit");
         Payload::Sealed { key_id: *key_id, nonce, ciphertext: buffer.into(), splice_at }
-    }
-
-    fn keyed_digests(&self, message: &[u8]) -> Vec<[u8; 16]> {
-        let tags = self.keys.iter().rev().map(|key| hmac::sign(&key.digest_key, message));
-        tags.map(|tag| std::array::from_fn(|index| tag.as_ref()[index])).collect()
     }
 }
 
