@@ -37,7 +37,7 @@ pub(super) struct KeyArgs {
     /// File whose first line is the passphrase of the backup's keys.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
-    /// Leave out the Secrets that cannot be decrypted, when their key is lost.
+    /// Leave out the objects that cannot be decrypted, when their key is lost.
     #[arg(long)]
     without_secrets: bool,
     /// Output directory for the CA and secrets.key, usable as --authority of `trireme certs issue`. Overwrites nothing.

@@ -27,7 +27,7 @@ pub struct RestoreArgs {
     /// With --restore: the backups' --backup-passphrase-file, in place of the recovery key.
     #[arg(long, value_name = "FILE", requires = "source", conflicts_with = "recovery_key")]
     pub(super) passphrase_file: Option<String>,
-    /// With --restore, when the recovery key is lost: restore all objects but Secrets, under a new CA.
+    /// With --restore, when the recovery key is lost: restore the objects that are not encrypted, under a new CA.
     #[arg(long, requires = "source")]
     pub(super) without_secrets: bool,
 }
