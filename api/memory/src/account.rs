@@ -10,7 +10,7 @@ use raft_state::Entry;
 use tokio::time::timeout;
 
 use crate::lane::{Lane, Share};
-use crate::pool::{LANE_PERCENTS, Pool, RESERVE, Stage};
+use crate::pool::{LANES, Pool, RESERVE, Stage};
 use crate::stalls::SEARCH_EVERY;
 
 /// A reservation up to this size may use the reserve. The renewal of a Lease needs less than half of it.
@@ -31,7 +31,7 @@ pub enum NoRoom {
 
 pub(crate) struct Tenant {
     pool: Arc<Pool>,
-    shares: [Arc<Share>; LANE_PERCENTS.len()],
+    shares: [Arc<Share>; LANES],
     open_requests: AtomicUsize,
     is_limited: bool,
 }
@@ -87,7 +87,10 @@ impl Account {
         if bytes == 0 {
             return Some(self.empty(stage));
         }
-        let mut lanes = (bytes <= SMALL_BYTES_MAX).then_some(RESERVE).into_iter().chain([stage as usize]);
+        let mut lanes = (bytes <= SMALL_BYTES_MAX)
+            .then_some(RESERVE)
+            .into_iter()
+            .chain(std::iter::once_with(|| self.pool().lane_for(stage, bytes)));
         lanes.find_map(|index| {
             let (lane, share) = self.lane(index);
             lane.is_open(share, bytes).then(|| {
@@ -95,6 +98,13 @@ impl Account {
                 Reservation { account: self.clone(), stage, lane: index, bytes }
             })
         })
+    }
+
+    /// An empty reservation in the reserve, while the tenant has little there. It is for a chunk that is probably small.
+    pub(crate) fn empty_in_reserve(&self) -> Option<Reservation> {
+        let (lane, share) = self.lane(RESERVE);
+        let is_spare = share.used() < lane.capacity() / 8 && lane.used() < lane.capacity() / 2;
+        is_spare.then(|| Reservation { account: self.clone(), stage: Stage::Response, lane: RESERVE, bytes: 0 })
     }
 
     /// Reserves for something that a request can do without, while the stage is less than half full.
@@ -120,9 +130,10 @@ impl Account {
         if let Some(reservation) = self.try_reserve(stage, bytes) {
             return reservation;
         }
-        let (lane, share) = self.lane(stage as usize);
+        let index = self.pool().lane_for(stage, bytes);
+        let (lane, share) = self.lane(index);
         self.wait_for_readers(lane.add_in_turn(share, bytes)).await;
-        Reservation { account: self.clone(), stage, lane: stage as usize, bytes }
+        Reservation { account: self.clone(), stage, lane: index, bytes }
     }
 
     /// Waits for something that unread responses can hold up, and disconnects stalled clients meanwhile.
@@ -173,8 +184,15 @@ impl Reservation {
 
     /// Sets the size to that of data that exists, even beyond the capacity.
     pub fn resize(&mut self, bytes: usize) {
-        if self.lane == RESERVE && bytes > SMALL_BYTES_MAX {
+        if self.lane == RESERVE && self.bytes > 0 && bytes > SMALL_BYTES_MAX {
             *self = self.account.empty(self.stage);
+        }
+        // An oversized reservation that shrinks lets the next one in.
+        if self.lane > RESERVE
+            && (1..self.bytes).contains(&bytes)
+            && let Some(smaller) = self.account.try_reserve(self.stage, bytes)
+        {
+            *self = smaller;
         }
         let (lane, share) = self.account.lane(self.lane);
         if bytes > self.bytes {
@@ -194,7 +212,7 @@ impl Reservation {
         if bytes <= self.bytes {
             return Ok(());
         }
-        if self.bytes == 0 || self.lane == RESERVE {
+        if self.bytes == 0 || self.lane == RESERVE || self.lane < self.account.pool().lane_for(self.stage, bytes) {
             *self = self.account.try_reserve(self.stage, bytes).ok_or(NoRoom::Busy)?;
         } else if lane.fits(share, self.bytes, bytes) {
             self.resize(bytes);

@@ -31,6 +31,8 @@ pub struct Delivery<B> {
     progress: Option<Arc<Progress>>,
     piece_bytes: usize,
     made_bytes: usize,
+    /// Whether the body has had nothing to send since its last large chunk, as most watches. It then need not wait behind lists.
+    is_quiet: bool,
     /// The rest of the current chunk.
     rest: Option<(Bytes, Arc<Reservation>)>,
 }
@@ -54,6 +56,7 @@ impl<B> Delivery<B> {
             progress: None,
             piece_bytes: PIECE_BYTES,
             made_bytes: 0,
+            is_quiet: false,
             rest: None,
         }
     }
@@ -86,10 +89,16 @@ impl<B: Body<Data = Bytes> + Unpin> Delivery<B> {
         let waiting = match &mut self.waiting {
             Some(waiting) => waiting,
             None => {
-                let bytes = self.body.size_hint().exact().map_or(CHUNK_BYTES, |bytes| bytes as usize);
                 let (lane, share) = self.account.lane(Stage::Response as usize);
-                if !self.waits_for_room || lane.is_open(share, bytes) {
+                let unknown = CHUNK_BYTES.min(lane.capacity() / 2);
+                let bytes = self.body.size_hint().exact().map_or(unknown, |bytes| bytes as usize);
+                if !self.waits_for_room || (bytes <= unknown && lane.is_open(share, bytes)) {
                     return Poll::Ready(None);
+                }
+                if self.is_quiet
+                    && let Some(room) = self.account.empty_in_reserve()
+                {
+                    return Poll::Ready(Some(room));
                 }
                 let account = self.account.clone();
                 self.waiting.insert(async move { account.wait_for(Stage::Response, bytes).await }.boxed())
@@ -110,10 +119,16 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Delivery<B> {
         if this.rest.is_none() {
             let room = ready!(this.poll_room(context));
             this.work = None;
-            let chunk = match ready!(Pin::new(&mut this.body).poll_frame(context)) {
+            let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(context) else {
+                this.is_quiet = true;
+                this.progress.iter().for_each(|progress| progress.set_idle());
+                return Poll::Pending;
+            };
+            let chunk = match frame {
                 Some(Ok(frame)) if frame.is_data() => frame.into_data().unwrap_or_default(),
                 other => return Poll::Ready(other),
             };
+            this.is_quiet &= chunk.len() <= PIECE_BYTES;
             this.made_bytes = this.made_bytes.saturating_add(chunk.len());
             if this.made_bytes <= UNCOUNTED_BYTES_MAX {
                 return Poll::Ready(Some(Ok(Frame::data(chunk))));

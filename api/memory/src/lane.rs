@@ -1,8 +1,7 @@
 //! A lane: a part of the pool with its own capacity and queue, shared fairly by tenants.
 //!
-//! A tenant gets three quarters of what the others leave, in the order of its requests. A reservation of more than half the lane
-//! needs only that half to be free, so that every size gets its turn. Counters are read without a lock, so each thread can take
-//! the lane above its capacity by one reservation.
+//! A tenant gets three quarters of what the others leave, in the order of its requests. A lane without capacity takes one reservation
+//! at a time, of any size. Counters are read without a lock, so each thread can take the lane above its capacity by one reservation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,6 +43,10 @@ pub(crate) struct Share {
 }
 
 impl Share {
+    pub(crate) fn used(&self) -> usize {
+        self.used.load(SeqCst)
+    }
+
     pub(crate) fn new(bytes_max: usize) -> Arc<Self> {
         Arc::new(Self { used: 0.into(), bytes_max, blocked_in_pass: 0.into() })
     }
@@ -66,6 +69,7 @@ impl Lane {
     /// Whether a reservation may grow from one size to another, regardless of the queue.
     pub(crate) fn fits(&self, share: &Share, from: usize, to: usize) -> bool {
         let capacity = self.capacity();
+        // The lane may have shrunk since a waiter chose it.
         let growth = to.min(capacity / 2).saturating_sub(from);
         let used = self.used();
         let own = share.used.load(SeqCst);

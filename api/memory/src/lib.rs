@@ -8,6 +8,7 @@ mod body;
 mod delivery;
 mod lane;
 mod old_versions;
+mod operations;
 mod pool;
 mod stalls;
 #[cfg(test)]
@@ -17,5 +18,6 @@ pub use account::{Account, NoRoom, OpenRequest, Reservation, SMALL_BYTES_MAX};
 pub use body::BodyError;
 pub use delivery::{Delivery, UNCOUNTED_BYTES_MAX};
 pub use old_versions::PastError;
+pub use operations::count_operations;
 pub use pool::{Pool, Stage};
 pub use stalls::Connection;

@@ -7,12 +7,12 @@ use raft_state::store::{BoxFuture, DiskReadLimit, DiskReadPermit, PastRead, Past
 use crate::pool::PRESSURE_DIVISOR;
 use crate::{Account, NoRoom, Reservation, Stage};
 
-/// What one read from disk takes: a page of 1 MiB and the value that ends it, partly twice while they are decoded.
-const PAGE_BYTES: usize = 4 << 20;
+/// What one read from disk takes: a page of 1 MiB, and the value that ends it.
+const PAGE_BYTES: usize = 2 << 20;
 /// A read that does not fit is repeated with this many times the room. All earlier attempts then cost a seventh of the last.
 const GROWTH: usize = 8;
 
-/// The failure of [`Account::read_past`].
+/// The failure of [`Reservation::read_past`].
 #[derive(Debug, PartialEq, Eq)]
 pub enum PastError {
     /// The store's.
@@ -21,27 +21,34 @@ pub enum PastError {
     NoRoom(NoRoom),
 }
 
-impl Account {
-    /// Reads at an old revision, and reserves the versions that are loaded. A read with a [`PastRead::bytes_max`] may be
-    /// cut; any other is complete or refused.
+impl Reservation {
+    /// Reads at an old revision, and grows by the versions that are loaded. A read with a [`PastRead::bytes_max`] may be
+    /// cut; any other is complete or refused. Only a small reservation waits, because a large one could wait for itself.
     ///
     /// # Errors
     /// See [`PastError`].
     pub async fn read_past(
-        &self,
+        mut self,
         store: &dyn Store,
         read: PastRead,
         deadline: Instant,
     ) -> Result<(PastState, Reservation), PastError> {
         let mut bytes_max = read.bytes_max.min(PAGE_BYTES / 4);
+        let account = self.account().clone();
+        let held_bytes = self.bytes();
         loop {
-            let room = self.reserve(Stage::Selection, bytes_max + PAGE_BYTES, deadline).await;
-            let mut room = room.map_err(PastError::NoRoom)?;
-            let (most, refusal) = match self.pool().is_under_pressure() {
-                true => (self.request_bytes_max() / PRESSURE_DIVISOR, NoRoom::Busy),
-                false => (self.request_bytes_max(), NoRoom::TooLarge),
+            let wanted = held_bytes + bytes_max + PAGE_BYTES;
+            if held_bytes > PAGE_BYTES {
+                self.try_grow_to(wanted).map_err(PastError::NoRoom)?;
+            } else {
+                self.resize(0);
+                self = account.reserve(Stage::Selection, wanted, deadline).await.map_err(PastError::NoRoom)?;
+            }
+            let (most, refusal) = match account.pool().is_under_pressure() {
+                true => (account.request_bytes_max() / PRESSURE_DIVISOR, NoRoom::Busy),
+                false => (account.request_bytes_max(), NoRoom::TooLarge),
             };
-            let most = most.min(read.bytes_max);
+            let most = most.checked_sub(held_bytes).ok_or(PastError::NoRoom(refusal))?.min(read.bytes_max);
             bytes_max = bytes_max.min(most);
 
             let state = store.read_past(PastRead { bytes_max, ..read.clone() }, deadline).await;
@@ -51,8 +58,8 @@ impl Account {
             } else if state.cut_after.is_some() && read.bytes_max == usize::MAX {
                 return Err(PastError::NoRoom(refusal));
             } else {
-                room.resize(state.loaded_bytes);
-                return Ok((state, room));
+                self.resize(held_bytes + state.loaded_bytes);
+                return Ok((state, self));
             }
         }
     }

@@ -1,4 +1,6 @@
 //! The pool: a lane for each stage of a request, and a reserve for small requests.
+//!
+//! A reservation of more than half its lane would shut out all others. It takes the stage's second lane, where it is alone.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -27,7 +29,10 @@ pub enum Stage {
 /// The lane of small reservations, after those of the stages.
 pub(crate) const RESERVE: usize = 4;
 /// Each lane's part of the pool.
-pub(crate) const LANE_PERCENTS: [usize; 5] = [20, 25, 25, 20, 10];
+const LANE_PERCENTS: [usize; 5] = [20, 25, 25, 20, 10];
+/// The second lanes of the stages follow. They have no capacity.
+const OVERSIZED: usize = RESERVE + 1;
+pub(crate) const LANES: usize = OVERSIZED + RESERVE;
 /// The size of a pool until its master's memory is known: that of a master with 16 GiB.
 const DEFAULT_BYTES: usize = 4 << 30;
 /// Under pressure, the stages get this fraction of their lanes.
@@ -35,7 +40,7 @@ pub(crate) const PRESSURE_DIVISOR: usize = 4;
 
 /// The memory of all requests of one process.
 pub struct Pool {
-    pub(crate) lanes: [Lane; LANE_PERCENTS.len()],
+    pub(crate) lanes: [Lane; LANES],
     pub(crate) stalls: Stalls,
     capacity: AtomicUsize,
     is_under_pressure: AtomicBool,
@@ -68,6 +73,24 @@ impl Pool {
         if is_under_pressure {
             self.stalls.disconnect();
         }
+    }
+
+    /// The lane for a reservation that is not small.
+    pub(crate) fn lane_for(&self, stage: Stage, bytes: usize) -> usize {
+        let index = stage as usize;
+        if stage == Stage::Body && !self.is_under_pressure() {
+            // Bodies cannot wait, so they may use what the other stages do not.
+            let used_by_others = self.used_bytes().saturating_sub(self.lanes[index].used());
+            let own = self.capacity_bytes() / 100 * LANE_PERCENTS[index];
+            self.lanes[index].set_capacity(own.max(self.capacity_bytes().saturating_sub(used_by_others)));
+        }
+        if bytes > self.lanes[index].capacity() / 2 { OVERSIZED + index } else { index }
+    }
+
+    /// Disconnects the client that has been reading one response for the longest time, if that is a while. It is the last resort
+    /// before the process is killed: a long list keeps every version that is replaced meanwhile.
+    pub fn disconnect_slowest(&self) -> bool {
+        self.stalls.disconnect_slowest()
     }
 
     /// The size without pressure.

@@ -9,10 +9,13 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// A client has stalled when it takes no piece of a response for this long. That is a rate of less than 7 kB/s.
+/// A client has stalled when it takes no piece of a response for this long. With the socket's buffers, that is a rate below about 20 kB/s.
 const STALL_TIME: Duration = Duration::from_secs(10);
 /// The least time between two searches, each of which looks at every open response.
 pub(crate) const SEARCH_EVERY: Duration = Duration::from_secs(1);
+
+/// A response that has been read for less than this keeps few replaced versions.
+const SLOW_TIME: Duration = Duration::from_secs(2);
 
 /// A client's connection, which the pool can ask its server to close.
 #[derive(Clone, Default)]
@@ -35,6 +38,8 @@ struct Unread {
     pieces: usize,
     /// When the client last took a piece, or had none to take.
     since: Instant,
+    /// Since when the response has had more to send.
+    busy_since: Option<Instant>,
 }
 
 impl Progress {
@@ -43,12 +48,18 @@ impl Progress {
         if unread.pieces == 0 {
             unread.since = Instant::now();
         }
+        unread.busy_since.get_or_insert_with(Instant::now);
         unread.pieces += 1;
     }
 
     pub(crate) fn take_piece(&self) {
         let mut unread = self.unread.lock();
-        *unread = Unread { pieces: unread.pieces - 1, since: Instant::now() };
+        unread.pieces -= 1;
+        unread.since = Instant::now();
+    }
+
+    pub(crate) fn set_idle(&self) {
+        self.unread.lock().busy_since = None;
     }
 }
 
@@ -61,8 +72,10 @@ pub(crate) struct Stalls {
 
 impl Stalls {
     pub(crate) fn register(&self, connection: Connection) -> Arc<Progress> {
-        let progress =
-            Arc::new(Progress { connection, unread: Mutex::new(Unread { pieces: 0, since: Instant::now() }) });
+        let progress = Arc::new(Progress {
+            connection,
+            unread: Mutex::new(Unread { pieces: 0, since: Instant::now(), busy_since: None }),
+        });
         let mut responses = self.responses.lock();
         // Cleaning only before the list would grow costs a constant for each insertion.
         if responses.len() == responses.capacity() {
@@ -72,6 +85,18 @@ impl Stalls {
         }
         responses.push(Arc::downgrade(&progress));
         progress
+    }
+
+    pub(crate) fn disconnect_slowest(&self) -> bool {
+        let responses = self.responses.lock();
+        let busy = responses.iter().filter_map(Weak::upgrade).filter_map(|response| {
+            let since = response.unread.lock().busy_since?;
+            (since.elapsed() >= SLOW_TIME).then_some((since, response))
+        });
+        let Some((_, slowest)) = busy.min_by_key(|(since, _)| *since) else { return false };
+        slowest.set_idle();
+        slowest.connection.0.notify_one();
+        true
     }
 
     /// Disconnects all stalled clients.

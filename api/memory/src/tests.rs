@@ -35,9 +35,9 @@ fn body(chunks: usize) -> impl http_body::Body<Data = Bytes, Error = Infallible>
 fn a_tenant_leaves_room_for_others_and_for_small_requests() {
     let pool = pool();
     let accounts = [pool.account(), pool.account(), pool.account(), pool.account(), pool.account()];
-    let held = accounts.each_ref().map(|account| fill(account, Stage::Body));
+    let held = accounts.each_ref().map(|account| fill(account, Stage::Response));
     assert_eq!(held.each_ref().map(Vec::len), [15, 3, 1, 1, 0]);
-    assert!(accounts.iter().all(|account| account.try_reserve(Stage::Body, 1000).is_some()));
+    assert!(accounts.iter().all(|account| account.try_reserve(Stage::Response, 1000).is_some()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -58,26 +58,27 @@ async fn a_busy_tenant_does_not_starve_a_large_request() {
     let pool = pool();
     let (busy, other) = (pool.account(), pool.account());
     let mut held = fill(&busy, Stage::Work);
-    let mut large = pin!(other.wait_for(Stage::Work, 40 * MIB));
+    let mut large = pin!(other.wait_for(Stage::Work, 12 * MIB));
     while poll!(&mut large).is_pending() {
         assert!(busy.wait_for(Stage::Work, MIB).now_or_never().is_none());
         held.pop();
     }
-    assert_eq!(held.len(), 12);
+    assert_eq!(held.len(), 13);
 }
 
 #[tokio::test]
 async fn a_body_without_room_is_discarded_to_its_end() {
     let account = pool().account();
     let held = fill(&account, Stage::Body);
+    assert_eq!(held.len(), 75, "bodies use the idle stages");
     let mut sent = body(3);
     let refused = account.empty(Stage::Body).read_body(&mut sent, 3 * MIB).await;
     assert_eq!(refused, Err(BodyError::NoRoom(NoRoom::Busy)));
     assert!(sent.frame().await.is_none());
 
     drop(held);
-    let larger_than_its_lane = account.empty(Stage::Body).read_body(body(30), 30 * MIB).await;
-    assert_eq!(larger_than_its_lane.map(|read| read.len()), Ok(30 * MIB));
+    let larger_than_its_lane = account.empty(Stage::Body).read_body(body(60), 60 * MIB).await;
+    assert_eq!(larger_than_its_lane.map(|read| read.len()), Ok(60 * MIB));
 }
 
 #[tokio::test(start_paused = true)]
@@ -103,6 +104,39 @@ async fn a_stalled_client_is_disconnected_only_when_others_wait() {
     assert!(timeout(Duration::from_secs(100), account.wait_for(Stage::Work, MIB)).await.is_err());
     assert!(stalled_connection.stalled().now_or_never().is_some());
     assert!(slow_connection.stalled().now_or_never().is_none());
+
+    while account.pool().disconnect_slowest() {}
+    assert!(slow_connection.stalled().now_or_never().is_some());
+}
+
+#[test]
+fn an_oversized_reservation_blocks_only_other_oversized_ones() {
+    let pool = pool();
+    let _held = pool.account().try_reserve(Stage::Work, 90 * MIB).unwrap();
+    assert!(pool.account().try_reserve(Stage::Work, 12 * MIB).is_some());
+    assert!(pool.account().try_reserve(Stage::Work, 13 * MIB).is_none());
+}
+
+#[tokio::test]
+async fn an_event_does_not_wait_behind_lists() {
+    let account = pool().account();
+    let (events, mut queue) = tokio::sync::mpsc::unbounded_channel::<Result<_, Infallible>>();
+    let body = StreamBody::new(stream::poll_fn(move |context| queue.poll_recv(context)));
+    let mut watch = Delivery::paced(body, account.empty(Stage::Work));
+    assert!(watch.frame().now_or_never().is_none());
+
+    let _lists = fill(&account, Stage::Response);
+    for _ in 0..100 {
+        events.send(Ok(Frame::data(Bytes::from(vec![0; 1000])))).unwrap();
+        assert!(watch.frame().now_or_never().is_some());
+    }
+}
+
+#[test]
+fn nested_operations_are_counted() {
+    let with_two_within = [0x12, 6, 0x22, 4, 0x0a, 0, 0x1a, 0];
+    assert_eq!(crate::count_operations(&with_two_within.repeat(5)), 15);
+    assert_eq!(crate::count_operations(&[0x12, 0, 0x12, 9]), 1);
 }
 
 /// Requests of all sizes pass all stages, and some are cancelled on their way.

@@ -127,6 +127,13 @@ impl Entry {
         Some(Self { key: self.key.clone(), value, layout, forms: OnceBox::new(), ..*self })
     }
 
+    /// This version with an empty value.
+    #[must_use]
+    pub fn without_value(&self) -> Self {
+        let value = StoredValue::Whole(Default::default());
+        Self { key: self.key.clone(), value, layout: Layout::OPAQUE, forms: OnceBox::new(), ..*self }
+    }
+
     /// Position of the spliced bytes `"resourceVersion":"N",` in the value; `None` for opaque values.
     pub fn spliced(&self) -> Option<Spliced> {
         const AROUND_DIGITS: u32 = r#""resourceVersion":"","#.len() as u32;

@@ -12,7 +12,7 @@ use raft_state::Revision;
 use raft_state::store::{BoxFuture, Cursor, DiskReadLimit, EventBatch, WatchError};
 
 use super::definitions;
-use super::reading::{BATCH_BYTES, serve_all};
+use super::reading::{BATCH_BYTES, serve_all, served_len};
 use crate::Api;
 
 struct CustomCursor {
@@ -70,7 +70,7 @@ impl Cursor for CustomCursor {
                     Some(rest) => rest,
                     None => self.next_stored(max).await?,
                 };
-                self.rest = split_off_rest(&mut batch);
+                self.rest = split_off_rest(&self.version, &mut batch);
                 self.progress = batch.progress;
                 self.converting = Some(self.convert(batch));
             }
@@ -125,10 +125,10 @@ impl CustomCursor {
 }
 
 /// Cuts a batch between two revisions, so that a watch holds few converted copies at a time.
-fn split_off_rest(batch: &mut EventBatch) -> Option<EventBatch> {
+fn split_off_rest(version: &CustomVersion, batch: &mut EventBatch) -> Option<EventBatch> {
     let mut bytes = 0;
     let last = batch.events.windows(2).position(|pair| {
-        bytes += pair[0].previous.iter().chain([&pair[0].entry]).map(|entry| entry.value_len()).sum::<usize>();
+        bytes += pair[0].previous.iter().chain([&pair[0].entry]).map(|entry| served_len(version, entry)).sum::<usize>();
         bytes >= BATCH_BYTES && pair[0].revision < pair[1].revision
     })?;
     let rest = EventBatch { events: batch.events.split_off(last + 1), progress: batch.progress };

@@ -14,6 +14,6 @@ mod writing;
 pub(crate) use conversion::convert;
 pub(crate) use cursor::cursor;
 pub(crate) use definitions::{all, by_plural, by_resource, resolve};
-pub(crate) use reading::{is_served_as_stored, serve_all, served};
+pub(crate) use reading::{cut_to_batch, is_served_as_stored, serve_all, served};
 pub(crate) use versions::Versions;
 pub(crate) use writing::{check_creation, confirm_creation, encode};

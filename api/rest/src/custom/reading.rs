@@ -76,6 +76,30 @@ pub(crate) fn is_served_as_stored(version: &CustomVersion, entry: &Entry) -> boo
         && head.iter().try_fold(&*entry.value(), |rest, part| rest.strip_prefix(part.as_bytes())).is_some()
 }
 
+/// About the length of an object as a version serves it. The defaults of a later schema can make it many times longer.
+pub(super) fn served_len(version: &CustomVersion, entry: &Arc<Entry>) -> usize {
+    if entry.mod_revision > version.resource().revision() {
+        return entry.value_len();
+    }
+    let form = Form::Converted(version.kind().version, version.resource().revision());
+    if let Some(substitute) = cached_forms::place::<Conversion>(entry, form).state.result.get() {
+        return substitute.as_ref().as_ref().unwrap_or(entry).value_len();
+    }
+    let versions: Vec<_> = version.resource().versions().collect();
+    decode(&versions, entry).map_or(entry.value_len(), |object| object.to_string().len())
+}
+
+/// Keeps as many of the entries as are converted together, at least one.
+pub(crate) fn cut_to_batch(version: &CustomVersion, entries: &mut Vec<Arc<Entry>>) {
+    let mut bytes = 0;
+    let fitting = entries.iter().take_while(|entry| {
+        bytes += served_len(version, entry);
+        bytes <= BATCH_BYTES
+    });
+    let count = fitting.count();
+    entries.truncate(count.max(1));
+}
+
 /// Replaces entries by what a version serves.
 pub(crate) async fn serve_all(api: &Api, version: &CustomVersion, entries: Vec<&mut Arc<Entry>>) -> Result<(), Status> {
     let form = Form::Converted(version.kind().version, version.resource().revision());

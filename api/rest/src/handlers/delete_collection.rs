@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use api_json::json;
 use api_memory::Stage;
 use axum::response::Response;
 use raft_state::Entry;
@@ -49,7 +48,7 @@ pub(crate) async fn serve(
     drop(listed);
 
     let format = ResponseFormat { form: Form::Plain, encoding: Encoding::Json };
-    let metadata = json!({"resourceVersion": page.revision.to_string()});
+    let metadata = list::list_metadata(&page);
     let mut response = respond(context, query, format, metadata, page.items, api.now_us()).await?;
     warning::write(response.headers_mut(), &delete::warnings(context.kind, &options));
     Ok(response)

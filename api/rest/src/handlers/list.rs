@@ -189,7 +189,7 @@ async fn continued(
         .map_err(|status| if status.reason == StatusReason::Expired { expired() } else { status })
 }
 
-fn list_metadata(page: &Page) -> Value {
+pub(super) fn list_metadata(page: &Page) -> Value {
     let mut metadata = json!({"resourceVersion": page.revision.to_string()});
     if let Some(next) = &page.next {
         metadata["continue"] = next.clone().into();

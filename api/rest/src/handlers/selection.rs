@@ -27,10 +27,10 @@ pub(super) async fn select<'s, I: Iterator<Item = &'s Arc<Entry>>>(
     let collect = || {
         let mut entries = Vec::new();
         let mut certain = 0;
-        let mut unconverted_bytes = 0;
+        let mut needs_conversion = false;
         for entry in candidates() {
             if context.custom().is_some_and(|version| !custom::is_served_as_stored(version, entry)) {
-                unconverted_bytes += entry.value_len();
+                needs_conversion = true;
                 certain += usize::from(filter.is_empty());
             } else if filter.selects(context.kind, entry) {
                 certain += 1;
@@ -43,17 +43,19 @@ pub(super) async fn select<'s, I: Iterator<Item = &'s Arc<Entry>>>(
             }
         }
         entries.shrink_to_fit();
-        let bytes = account.selection_bytes(&entries) + unconverted_bytes.min(BATCH_BYTES);
-        ((entries, unconverted_bytes), bytes)
+        let bytes = account.selection_bytes(&entries) + if needs_conversion { BATCH_BYTES } else { 0 };
+        ((entries, needs_conversion), bytes)
     };
-    let (entries, unconverted_bytes) = room.add_made(context.deadline, collect).await?;
+    let (entries, needs_conversion) = room.add_made(context.deadline, collect).await?;
     match context.custom() {
-        Some(version) if unconverted_bytes > 0 => {
-            let keeps_converted = unconverted_bytes <= BATCH_BYTES;
+        Some(version) if needs_conversion => {
+            let mut keeps_converted = false;
             let mut selected = Vec::new();
             let mut rest = &entries[..];
             while !rest.is_empty() && selected.len() < wanted {
                 let mut batch = items::batch(rest.iter());
+                custom::cut_to_batch(version, &mut batch);
+                keeps_converted = batch.len() == entries.len();
                 let _work = account.reserve(Stage::Work, work_bytes(&batch), context.deadline).await?;
                 Box::pin(custom::serve_all(api, version, batch.iter_mut().collect())).await?;
                 let pairs = batch.iter().zip(rest).filter(|(served, _)| filter.selects(context.kind, served));
@@ -74,6 +76,7 @@ fn converter(api: Arc<Api>, version: CustomVersion, account: Account) -> Convert
     Arc::new(move |mut batch| {
         let (api, version, account) = (api.clone(), version.clone(), account.clone());
         async move {
+            custom::cut_to_batch(&version, &mut batch);
             let _work = account.wait_for(Stage::Work, work_bytes(&batch)).await;
             custom::serve_all(&api, &version, batch.iter_mut().collect()).await?;
             Ok(batch)

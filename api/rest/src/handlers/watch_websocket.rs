@@ -1,16 +1,27 @@
 //! Watches over a WebSocket, one event a message, for clients that cannot read a stream (browsers).
 
+use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 
-use api_memory::{Reservation, SMALL_BYTES_MAX, Stage};
-use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
+use api_memory::{Connection, Delivery, Stage};
+use axum::body::Body;
+use axum::extract::ws::WebSocketUpgrade;
 use axum::extract::{FromRequestParts, Request};
-use axum::response::Response;
-use bytes::Bytes;
-use http::header;
+use axum::response::{IntoResponse, Response};
+use futures::{SinkExt, StreamExt, stream};
+use http::{StatusCode, header};
+use http_body_util::BodyExt;
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
 use panic_boundary::{Part, contain_future};
 use tokio::time::timeout;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
+use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
 use super::watch::{WatchStart, begin};
 use crate::authorization::watch_permit::WatchPermit;
@@ -21,6 +32,10 @@ use crate::{Api, Status};
 
 /// Clients send only control frames, which have at most 125 bytes.
 const MESSAGE_BYTES_MAX: usize = 4096;
+/// A message is sent in fragments of this size, because the socket's buffer keeps the size of the largest.
+const FRAGMENT_BYTES: usize = 32 << 10;
+
+type Socket = WebSocketStream<TokioIo<Upgraded>>;
 
 /// Whether a request asks for a WebSocket.
 pub(crate) fn is_requested(request: &Request) -> bool {
@@ -36,62 +51,79 @@ pub(crate) async fn serve(
     format: ResponseFormat,
     request: Request,
 ) -> Result<Response, Status> {
-    let (mut parts, _) = request.into_parts();
-    let upgrade = WebSocketUpgrade::from_request_parts(&mut parts, &()).await;
-    let upgrade = upgrade.map_err(|refused| Status::bad_request(refused.to_string()))?;
-    let upgrade = upgrade.read_buffer_size(MESSAGE_BYTES_MAX).max_message_size(MESSAGE_BYTES_MAX);
-    let upgrade = upgrade.max_frame_size(MESSAGE_BYTES_MAX);
-    let start = begin(&api, &context, name, query, format).await?;
+    let (parts, _) = request.into_parts();
+    // axum checks the handshake, but its socket cannot send fragments.
+    let checked = WebSocketUpgrade::from_request_parts(&mut parts.clone(), &()).await;
+    drop(checked.map_err(|refused| Status::bad_request(refused.to_string()))?);
+    let accept = derive_accept_key(parts.headers.get(header::SEC_WEBSOCKET_KEY).map_or(&[], |key| key.as_bytes()));
+
+    let events = match begin(&api, &context, name, query, format).await? {
+        WatchStart::Refused(event) => Body::from(event),
+        WatchStart::Watcher(watcher) => Body::from_stream(stream::unfold(watcher, |mut watcher| async move {
+            Some((Ok::<_, Infallible>(watcher.next_event().await?), watcher))
+        })),
+    };
+    let connection = Connection::default();
+    let mut events = Delivery::paced(events, api.tenants.current().empty(Stage::Work)).unsplit();
+    events.set_connection(&connection);
+
     let open_request = allowance::current();
-    let buffer = api.tenants.current().empty(Stage::Selection);
-    let permit = parts.extensions.remove::<WatchPermit>();
-    Ok(upgrade.on_upgrade(move |socket| async move {
+    let permit = parts.extensions.get::<WatchPermit>().cloned();
+    let upgrade = hyper::upgrade::on(http::Request::from_parts(parts, ()));
+    tokio::spawn(async move {
         let _counted_until_the_end = open_request;
+        let Ok(upgraded) = upgrade.await else { return };
+        let limit = Some(MESSAGE_BYTES_MAX);
+        let config = WebSocketConfig::default()
+            .read_buffer_size(MESSAGE_BYTES_MAX)
+            .max_message_size(limit)
+            .max_frame_size(limit);
+        let socket = Socket::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await;
         let watch = pin!(async {
             tokio::select! {
-                () = run(socket, start, format.encoding, buffer) => {}
+                _ = run(socket, events, format.encoding) => {}
                 () = WatchPermit::revoked(permit) => {}
+                () = connection.stalled() => {}
             }
         });
         drop(contain_future(Part::Request, watch).await);
-    }))
+    });
+    let headers =
+        [(header::CONNECTION, "upgrade"), (header::UPGRADE, "websocket"), (header::SEC_WEBSOCKET_ACCEPT, &accept)];
+    Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
 }
 
-/// `buffer` covers the socket's buffer, which keeps the size of the largest message. Without room for that the watch ends.
-async fn run(mut socket: WebSocket, start: WatchStart, encoding: Encoding, mut buffer: Reservation) {
-    let mut watcher = match start {
-        WatchStart::Watcher(watcher) => watcher,
-        WatchStart::Refused(event) => {
-            let _ = socket.send(message(event, encoding)).await;
-            return;
-        }
-    };
+/// Sends the events, until they end or the client leaves.
+async fn run(mut socket: Socket, mut events: Delivery<Body>, encoding: Encoding) -> Option<()> {
     loop {
-        let sent = tokio::select! {
-            event = watcher.next_event() => match event {
-                Some(event) if event.len() <= SMALL_BYTES_MAX || buffer.try_grow_to(event.len()).is_ok() => {
-                    let Ok(sent) = timeout(STALL_LIMIT, socket.send(message(event, encoding))).await else { return };
-                    sent
-                }
-                _ => return drop(timeout(STALL_LIMIT, socket.send(Message::Close(None))).await),
+        tokio::select! {
+            frame = events.frame() => match frame {
+                Some(Ok(frame)) => send_event(&mut socket, frame.into_data().ok()?, encoding).await?,
+                _ => return send(&mut socket, Message::Close(None)).await,
             },
             // Clients send nothing but the closing frame.
-            said = socket.recv() => match said {
-                None | Some(Err(_) | Ok(Message::Close(_))) => return,
-                Some(Ok(_)) => Ok(()),
+            said = socket.next() => if said?.ok()?.is_close() {
+                return None;
             },
-        };
-        if sent.is_err() {
-            return;
         }
     }
 }
 
-/// An event as a message. In protobuf the length prefix of a stream is dropped: messages have their own length.
-fn message(event: Bytes, encoding: Encoding) -> Message {
-    match encoding {
-        Encoding::Protobuf => Message::Binary(event.slice(4..)),
-        Encoding::Cbor => Message::Binary(event),
-        _ => axum::extract::ws::Utf8Bytes::try_from(event).map_or(Message::Close(None), Message::Text),
+/// Sends an event as a message. In protobuf the length prefix of a stream is dropped: messages have their own length.
+async fn send_event(socket: &mut Socket, event: bytes::Bytes, encoding: Encoding) -> Option<()> {
+    let (mut kind, mut rest) = match encoding {
+        Encoding::Protobuf => (Data::Binary, event.slice(4..)),
+        Encoding::Cbor => (Data::Binary, event),
+        _ => (Data::Text, event),
+    };
+    while !rest.is_empty() {
+        let fragment = rest.split_to(rest.len().min(FRAGMENT_BYTES));
+        send(socket, Message::Frame(Frame::message(fragment, OpCode::Data(kind), rest.is_empty()))).await?;
+        kind = Data::Continue;
     }
+    Some(())
+}
+
+async fn send(socket: &mut Socket, message: Message) -> Option<()> {
+    timeout(STALL_LIMIT, socket.send(message)).await.ok()?.ok()
 }

@@ -128,8 +128,13 @@ impl<'a> Past<'a> {
         loop {
             let mut batch = self.batch(&prefix, after, limit - entries.len()).await?;
             if let Some(version) = context.custom() {
-                batch.read_bytes = batch.entries.iter().map(|entry| entry.value_len()).sum();
+                let read = batch.entries.len();
+                custom::cut_to_batch(version, &mut batch.entries);
+                if batch.entries.len() < read {
+                    batch.next = batch.entries.last().map(|entry| entry.key_bytes());
+                }
                 Box::pin(custom::serve_all(self.table.api, version, batch.entries.iter_mut().collect())).await?;
+                batch.read_bytes = batch.entries.iter().map(|entry| entry.value_len()).sum();
             }
             let read = batch.entries.len();
             batch.entries.retain(|entry| filter.selects(kind, entry));

@@ -13,7 +13,7 @@ use crate::Status;
 /// The stored bytes of a batch, which has at least one object.
 pub(crate) const BATCH_BYTES: usize = 1 << 20;
 
-/// Converts a batch of stored entries to what is served.
+/// Converts a batch of stored entries, or its beginning, to what is served.
 pub(crate) type Convert =
     Arc<dyn Fn(Vec<Arc<Entry>>) -> BoxFuture<'static, Result<Vec<Arc<Entry>>, Status>> + Send + Sync>;
 
@@ -67,6 +67,10 @@ impl Items {
             self.stored.drain(..self.ready.len());
         }
         Ok(())
+    }
+
+    pub(crate) fn are_all_ready(&self) -> bool {
+        self.stored.is_empty()
     }
 
     /// The sizes of the objects that are ready.

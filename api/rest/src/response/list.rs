@@ -64,7 +64,7 @@ pub(crate) async fn respond(
     let count = items.len();
     let whole_bytes_max = if query.page_bytes.is_some() { usize::MAX } else { WHOLE_BYTES_MAX };
     let add = |bytes: usize, entry: &Arc<Entry>| Some(bytes + entry.value_len()).filter(|sum| *sum <= whole_bytes_max);
-    let whole_bytes = items.iter().try_fold(0, add);
+    let whole_bytes = if items.are_all_ready() { items.iter().try_fold(0, add) } else { None };
 
     let (empty, encode) = (empty_list(context, format.form, metadata), item_encoder(context, format, &items, now_us));
     let encoding = format.encoding;
@@ -81,8 +81,6 @@ pub(crate) async fn respond(
     let mut chunks = Chunks { head: Some(head), items, encode, encoding, type_fields };
 
     let mut response = if let Some(bytes) = whole_bytes {
-        // Such a list is at most one batch.
-        chunks.items.prepare().await?;
         if bytes > UNCOUNTED_BYTES_MAX {
             allowance::reserve_work(bytes).await?;
         }

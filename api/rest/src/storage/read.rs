@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use api_kinds::Kind;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
-use api_memory::{PastError, Reservation};
+use api_memory::{PastError, Reservation, Stage};
 use raft_state::store::{PastRead, PastState, ReadError, ReadLevel};
 use raft_state::{KeyRange, Snapshot};
 
@@ -26,10 +26,12 @@ pub(crate) async fn fresh(api: &Api, context: &Context, query: &Query) -> Result
 /// Reads at an exact revision. The reservation covers the old versions.
 pub(crate) async fn past(api: &Api, context: &Context, read: PastRead) -> Result<(PastState, Reservation), Status> {
     let revision = read.revision;
-    api.tenants.current().read_past(&*api.store, read, context.deadline).await.map_err(|error| match error {
-        PastError::Read(error) => Status::from_read_error(&error, Some(revision)),
-        PastError::NoRoom(refusal) => refusal.into(),
-    })
+    api.tenants.current().empty(Stage::Selection).read_past(&*api.store, read, context.deadline).await.map_err(
+        |error| match error {
+            PastError::Read(error) => Status::from_read_error(&error, Some(revision)),
+            PastError::NoRoom(refusal) => refusal.into(),
+        },
+    )
 }
 
 /// As [`fresh`], whatever the query's `resourceVersionMatch`.

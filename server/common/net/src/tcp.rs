@@ -12,6 +12,9 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 /// Between two probes, of which four without an answer end a connection: two minutes after the other end went.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const KEEPALIVE_PROBES: u32 = 4;
+/// The most unsent bytes in the kernel. Without a limit it takes megabytes, which count as this process's memory, and a client
+/// that reads slowly looks stalled. Bytes in flight are not limited.
+const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
 /// Sends small messages at once, and has connections end whose other end is gone.
 ///
@@ -19,6 +22,7 @@ const KEEPALIVE_PROBES: u32 = 4;
 /// When the connection is gone already.
 pub fn set_options(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
+    socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
     sockopt::set_socket_keepalive(stream, true)?;
     sockopt::set_tcp_keepidle(stream, KEEPALIVE_IDLE)?;
     sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL)?;

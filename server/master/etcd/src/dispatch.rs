@@ -28,7 +28,7 @@ use crate::status::{Code, Status};
 /// Paths of the most frequent calls, whose futures are small and not boxed.
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
-const TXN: &str = "/etcdserverpb.KV/Txn";
+pub(crate) const TXN: &str = "/etcdserverpb.KV/Txn";
 
 /// The copies of a long message: in the command, in the log entry, and on the way to another member.
 const MESSAGE_COPIES: usize = 3;
@@ -147,16 +147,21 @@ impl EtcdApi {
     }
 
     /// Reads the message of a unary call, and waits for the room to work on it.
-    async fn read_message<B>(&self, body: B, deadline: Instant) -> Result<(RawMessage, Option<Reservation>), Status>
+    async fn read_message<B>(
+        &self,
+        path: &str,
+        body: B,
+        deadline: Instant,
+    ) -> Result<(RawMessage, Option<Reservation>), Status>
     where
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
         let (message, mut room) = grpc::unary(body, self.settings.message_max(), &self.account).await?;
         if room.is_some() {
-            room = Some(
-                Box::pin(self.account.reserve(Stage::Work, (1 + MESSAGE_COPIES) * message.len(), deadline)).await?,
-            );
+            let decoded_bytes = if path == TXN { self.decoded_txn_bytes(&message)? } else { 0 };
+            let bytes = decoded_bytes + (1 + MESSAGE_COPIES) * message.len();
+            room = Some(Box::pin(self.account.reserve(Stage::Work, bytes, deadline)).await?);
         }
         Ok((RawMessage(message), room))
     }
@@ -166,7 +171,7 @@ impl EtcdApi {
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
-        let (message, _work) = self.read_message(body, deadline).await?;
+        let (message, _work) = self.read_message(PUT, body, deadline).await?;
         self.put(message.parse()?, deadline).await
     }
 
@@ -193,7 +198,7 @@ impl EtcdApi {
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
-        let (message, _work) = self.read_message(body, deadline).await?;
+        let (message, _work) = self.read_message(TXN, body, deadline).await?;
         self.txn(message.parse()?, deadline).await
     }
 
@@ -220,7 +225,7 @@ impl EtcdApi {
             }
             _ => {}
         }
-        let (message, _work) = self.read_message(body, deadline).await?;
+        let (message, _work) = self.read_message(path, body, deadline).await?;
         let call: BoxFuture<'_, Result<Response<Body>, Status>> = match service {
             "etcdserverpb.KV" => Box::pin(self.kv_call(method, message, deadline)),
             "etcdserverpb.Lease" => Box::pin(self.lease_call(method, message, deadline)),

@@ -60,7 +60,7 @@ impl EtcdApi {
             Ok(revision) => revision,
         };
         let compacted = latest.compacted();
-        let (state, _room) = self.state_at(&latest, PastRead::of(KeyRange::ALL, revision), deadline).await?;
+        let (state, _room) = self.state_at(&latest, PastRead::of(KeyRange::ALL, revision), None, deadline).await?;
         Ok(pb::HashKvResponse {
             header: Some(self.header(current)),
             hash: keyspace_hash(state.snapshot).await?,

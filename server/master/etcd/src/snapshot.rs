@@ -15,9 +15,9 @@ use crate::status::{Code, Status};
 use crate::{CLUSTER_VERSION, EtcdApi};
 
 /// Chunks that are made before the client reads them: enough to keep a connection busy, with a bounded memory.
-const CHUNKS_AHEAD: usize = 4;
+const CHUNKS_AHEAD: usize = 2;
 /// The room for those chunks, if each has a large value.
-const AHEAD_BYTES: usize = 8 << 20;
+const AHEAD_BYTES: usize = 2 << 20;
 
 impl EtcdApi {
     /// A snapshot of this member's state. As in etcd it needs no quorum, so that a last surviving member can be saved.

@@ -15,7 +15,7 @@ use super::access::Access;
 use super::caller::Caller;
 use crate::EtcdApi;
 use crate::concurrency::keys_of;
-use crate::dispatch::RawMessage;
+use crate::dispatch::{RawMessage, TXN};
 use crate::grpc::{self, Body};
 use crate::status::Status;
 
@@ -69,6 +69,9 @@ impl EtcdApi {
                 }
             };
             let (message, _room) = grpc::unary(body, bytes_max, &self.account).await?;
+            if path == TXN {
+                self.decoded_txn_bytes(&message)?;
+            }
             let state = self.latest(is_stale(path, &message), deadline).await?;
             permit(path, &RawMessage(message.clone()), || self.access(&caller, &state), &state)?;
             Ok(grpc::frame(&message))

@@ -20,7 +20,7 @@ use futures::stream::BoxStream;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, ORIGIN};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Request, Response};
-use http_body::{Body as _, Frame};
+use http_body::Frame;
 use http_body_util::StreamBody;
 use http_body_util::combinators::UnsyncBoxBody;
 
@@ -74,11 +74,8 @@ impl EtcdApi {
             let text = "etcdserver: permission denied: pages of other sites may not use this API";
             return error_response(&Status::new(Code::PermissionDenied, text));
         }
-        let mut room = self.account.empty(Stage::Body);
-        if let Err(refusal) = room.try_grow_to(self.json_bytes_max().min(body.size_hint().lower() as usize)) {
-            return error_response(&refusal.into());
-        }
-        let (body, request_error) = requests::JsonRequestBody::new(body, route, self.json_bytes_max());
+        let room = self.account.empty(Stage::Body);
+        let (body, request_error) = requests::JsonRequestBody::new(body, route, self.json_bytes_max(), room);
         let mut request = Request::post(&*route.call).body(body).expect("the path of a call");
         *request.headers_mut() = metadata(&parts.headers);
         *request.extensions_mut() = parts.extensions;

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
+use api_memory::Reservation;
 use bytes::{Buf, Bytes, BytesMut};
 use http_body::{Body, Frame};
 use prost_reflect::MessageDescriptor;
@@ -25,6 +26,8 @@ pub(super) struct JsonRequestBody<B> {
     is_stream: bool,
     text: BytesMut,
     text_max: usize,
+    /// Covers the text.
+    room: Reservation,
     /// Whether the text may contain a complete message that is not parsed yet.
     has_unparsed: bool,
     has_ended: bool,
@@ -33,7 +36,7 @@ pub(super) struct JsonRequestBody<B> {
 }
 
 impl<B> JsonRequestBody<B> {
-    pub(super) fn new(body: B, route: &Route, text_max: usize) -> (Self, RequestError) {
+    pub(super) fn new(body: B, route: &Route, text_max: usize, room: Reservation) -> (Self, RequestError) {
         let request_error = RequestError::default();
         let frames = Self {
             body,
@@ -41,6 +44,7 @@ impl<B> JsonRequestBody<B> {
             is_stream: route.takes_stream,
             text: BytesMut::new(),
             text_max,
+            room,
             has_unparsed: false,
             has_ended: false,
             has_sent: false,
@@ -75,6 +79,10 @@ impl<B> JsonRequestBody<B> {
         };
         let message = json::decode(&self.text[..end], &self.kind).map_err(invalid)?;
         self.text.advance(end);
+        if self.text.trim_ascii().is_empty() {
+            self.text = BytesMut::new();
+            self.room.resize(0);
+        }
         self.has_sent = true;
         Ok(Some(grpc::frame(&json::bytes(&message))))
     }
@@ -84,6 +92,7 @@ impl<B> JsonRequestBody<B> {
             let text = format!("grpc: received message larger than max (above {} bytes of JSON)", self.text_max);
             return Err(Status::new(Code::ResourceExhausted, text));
         }
+        self.room.try_grow_to(self.text.len() + data.len())?;
         self.has_unparsed |= data.contains(&b'}');
         self.text.extend_from_slice(data);
         Ok(())

@@ -17,6 +17,8 @@ use crate::status::Status;
 
 /// The approximate size of a chunk: large enough that its overhead does not matter.
 const CHUNK_BYTES: usize = 256 << 10;
+/// Fields up to this length are encoded at once: they take no more than a part that points to them.
+const INLINE_BYTES_MAX: usize = 512;
 
 #[derive(Default)]
 pub(crate) struct LazyMessage {
@@ -25,7 +27,7 @@ pub(crate) struct LazyMessage {
     /// The bytes after the parts. A short message has nothing else.
     tail: Vec<u8>,
     /// Covers the pointers, and old versions.
-    pub(crate) room: Vec<Reservation>,
+    pub(crate) room: Option<Reservation>,
 }
 
 enum Part {
@@ -109,7 +111,7 @@ impl LazyMessage {
     }
 
     fn push(&mut self, mut part: Part, length: usize) {
-        if length <= UNCOUNTED_BYTES_MAX {
+        if length <= INLINE_BYTES_MAX {
             self.tail.reserve(length);
             while part.put_next(&mut self.tail).is_some() {}
         } else {
@@ -126,7 +128,7 @@ impl LazyMessage {
             self.parts_len += other.parts_len;
         }
         self.tail.append(&mut other.tail);
-        self.room.append(&mut other.room);
+        self.room = self.room.take().or(other.room);
     }
 
     fn close_tail(&mut self) {

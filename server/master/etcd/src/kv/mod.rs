@@ -20,6 +20,9 @@ use crate::EtcdApi;
 use crate::grpc::LazyMessage;
 use crate::status::{Code, Status};
 
+/// About what one operation takes: as a request and a command, or as a result and a response.
+const OPERATION_BYTES: usize = 1 << 10;
+
 /// The result of a transaction.
 struct AppliedTxn {
     /// The revision after it.
@@ -41,7 +44,7 @@ impl EtcdApi {
             _ => None,
         };
         let mut response = responses::put(previous, self.header(applied.revision));
-        response.room.extend(applied.room);
+        response.room = applied.room;
         Ok(response)
     }
 
@@ -59,7 +62,7 @@ impl EtcdApi {
             _ => (0, Vec::new()),
         };
         let mut response = responses::delete(deleted, previous, self.header(applied.revision));
-        response.room.extend(applied.room);
+        response.room = applied.room;
         Ok(response)
     }
 
@@ -100,6 +103,12 @@ impl EtcdApi {
         Ok(pb::CompactionResponse { header: Some(self.current_header()) })
     }
 
+    /// What the operations of an encoded transaction take once they are decoded.
+    pub(crate) fn decoded_txn_bytes(&self, message: &[u8]) -> Result<usize, Status> {
+        let bytes = api_memory::count_operations(message) * OPERATION_BYTES;
+        if bytes > self.account.request_bytes_max() { Err(Status::TOO_MANY_OPS) } else { Ok(bytes) }
+    }
+
     /// What results keep in memory: pointers to live entries, and whole superseded ones.
     fn kept_bytes(&self, responses: &[OpResponse]) -> usize {
         let whole = |entries: &[Arc<Entry>]| entries.iter().map(|entry| entry.value_len()).sum();
@@ -110,7 +119,7 @@ impl EtcdApi {
             OpResponse::Txn(within) => self.kept_bytes(&within.responses),
             OpResponse::PastRange(_) => 0,
         });
-        bytes.sum()
+        bytes.sum::<usize>() + responses.len() * OPERATION_BYTES
     }
 
     /// Commits a transaction through the log.

@@ -25,9 +25,9 @@ impl EtcdApi {
         if read.keys.is_single() && read.revision.is_none() {
             return Ok(responses::range(read.read(&latest), &request, self.header(current)));
         }
-        let (found, room) = Box::pin(self.read_range(&read, &latest, deadline)).await?;
+        let (found, room) = Box::pin(self.read_range(&read, &latest, None, deadline)).await?;
         let mut response = responses::range(found, &request, self.header(current));
-        response.room.push(room);
+        response.room = Some(room);
         Ok(response)
     }
 
@@ -53,6 +53,7 @@ impl EtcdApi {
         &self,
         read: &RangeRead,
         latest: &Snapshot,
+        room: Option<Reservation>,
         deadline: Instant,
     ) -> Result<(RangeResult, Reservation), Status> {
         let revision = read.revision.unwrap_or(latest.revision());
@@ -63,7 +64,7 @@ impl EtcdApi {
             // One more key tells whether there are more.
             past.limit = usize::try_from(read.limit).unwrap_or(usize::MAX).saturating_add(1);
         }
-        let (state, mut room) = self.state_at(latest, past, deadline).await?;
+        let (state, mut room) = self.state_at(latest, past, room, deadline).await?;
         let find = || {
             let found = read.read(&state.snapshot);
             let bytes = self.account.selection_bytes(&found.entries);
@@ -73,7 +74,7 @@ impl EtcdApi {
         Ok((RangeResult { count: state.count.map_or(found.count, |count| count as u64), ..found }, room))
     }
 
-    /// A part of the state at a revision.
+    /// A part of the state at a revision. `room` is what the request holds already, and grows.
     ///
     /// # Errors
     /// When the revision is compacted, or after that of `latest`.
@@ -81,8 +82,10 @@ impl EtcdApi {
         &self,
         latest: &Snapshot,
         read: PastRead,
+        room: Option<Reservation>,
         deadline: Instant,
     ) -> Result<(PastState, Reservation), Status> {
+        let room = room.unwrap_or_else(|| self.account.empty(Stage::Selection));
         let revision = read.revision;
         if revision > latest.revision() {
             return Err(Status::FUTURE_REVISION);
@@ -91,9 +94,9 @@ impl EtcdApi {
             return Err(Status::COMPACTED);
         }
         if revision == latest.revision() {
-            return Ok((PastState::whole(latest.clone()), self.account.empty(Stage::Selection)));
+            return Ok((PastState::whole(latest.clone()), room));
         }
-        match self.account.read_past(&*self.store, read, deadline).await {
+        match room.read_past(&*self.store, read, deadline).await {
             Ok(state) => Ok(state),
             // It was compacted meanwhile.
             Err(PastError::Read(ReadError::Compacted { .. })) => Err(Status::COMPACTED),

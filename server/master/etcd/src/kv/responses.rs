@@ -66,14 +66,15 @@ impl EtcdApi {
         mut applied: AppliedTxn,
         deadline: Instant,
     ) -> Result<LazyMessage, Status> {
-        let mut rooms = Vec::from_iter(applied.room);
+        let mut room = applied.room;
         let mut responses: Vec<_> = applied.result.responses.iter_mut().collect();
         while let Some(response) = responses.pop() {
             match response {
                 OpResponse::PastRange(read) => {
-                    let (found, room) = Box::pin(self.read_range(read, &self.store.snapshot(), deadline)).await?;
+                    let (found, grown) =
+                        Box::pin(self.read_range(read, &self.store.snapshot(), room, deadline)).await?;
                     *response = OpResponse::Range(found);
-                    rooms.push(room);
+                    room = Some(grown);
                 }
                 OpResponse::Txn(within) => responses.extend(&mut within.responses),
                 _ => {}
@@ -82,7 +83,7 @@ impl EtcdApi {
         let before = applied.revision - u64::from(is_write(&applied.result));
         let mut builder = TxnResponseBuilder { before, has_written: false };
         let mut response = builder.txn(request, applied.result, self.header(applied.revision))?;
-        response.room = rooms;
+        response.room = room;
         Ok(response)
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use api_proto::etcd::etcdserverpb as pb;
-use raft_state::Revision;
 use raft_state::store::{Cursor, Store, WatchError};
+use raft_state::{Event, Revision};
 
 use super::hub::WatchHub;
 use super::watcher::Watcher;
@@ -72,6 +72,7 @@ async fn queue_next(hub: &WatchHub, cursor: &mut dyn Cursor, watcher: &Arc<Watch
         let partial = batch.partial_revision();
         for event in batch.events {
             if watcher.keys.contains(&event.entry.key) && watcher.wants(&event) {
+                let event = if watcher.with_previous { event } else { without_old_value(event) };
                 bytes += event.size_bytes();
                 events.push(Arc::new(event));
             }
@@ -91,6 +92,15 @@ async fn queue_next(hub: &WatchHub, cursor: &mut dyn Cursor, watcher: &Arc<Watch
         watcher.queue.wait_until(|| last.strong_count() == 0).await;
     }
     Ok(progress)
+}
+
+/// An event with only what a watch without `prev_kv` sends. Of a deletion that is the key.
+fn without_old_value(mut event: Event) -> Event {
+    event.previous = None;
+    if event.deleted {
+        event.entry = Arc::new(event.entry.without_value());
+    }
+    event
 }
 
 /// Registers a watch as unsynced, with its position, until it is dropped.

@@ -82,7 +82,23 @@ async fn a_range_of_too_many_old_versions_needs_a_limit() {
     let before = pb::RangeRequest { revision: deleted.header.unwrap().revision - 1, ..all() };
     let refused = server.call::<pb::RangeResponse>("/etcdserverpb.KV/Range", before.clone()).await.unwrap_err();
     assert!(refused.code == 8 && refused.message.contains("use a lower limit"), "{refused:?}");
-    let mut page = server.responses("/etcdserverpb.KV/Range", pb::RangeRequest { limit: 10, ..before }).await;
-    let page: pb::RangeResponse = page.next().await.unwrap();
+    let mut pages = server.responses("/etcdserverpb.KV/Range", pb::RangeRequest { limit: 10, ..before.clone() }).await;
+    let page: pb::RangeResponse = pages.next().await.unwrap();
+    drop(pages);
     assert_eq!((page.kvs.len(), page.more, page.count), (10, true, KEYS.into()));
+
+    let op = pb::RequestOp { request: Some(Request::RequestRange(pb::RangeRequest { limit: 5, ..before })) };
+    let mut twice =
+        server.responses("/etcdserverpb.KV/Txn", pb::TxnRequest { success: vec![op; 2], ..Default::default() }).await;
+    assert_eq!(twice.next::<pb::TxnResponse>().await.unwrap().responses.len(), 2, "it does not wait for itself");
+}
+
+#[tokio::test]
+async fn operations_are_counted_before_they_are_decoded() {
+    let (server, _) = filled().await;
+    let of =
+        |op: Request| pb::TxnRequest { success: vec![pb::RequestOp { request: Some(op) }; 25], ..Default::default() };
+    let nested = of(Request::RequestTxn(of(Request::RequestTxn(of(Request::RequestRange(all()))))));
+    let refused = server.call::<pb::TxnResponse>("/etcdserverpb.KV/Txn", nested).await.unwrap_err();
+    assert_eq!(refused.message, "etcdserver: too many operations in txn request");
 }

@@ -100,8 +100,8 @@ async fn watch_reports_later_events() {
 
 #[tokio::test]
 async fn large_revision_comes_whole_or_cancels_the_watch() {
-    // The events of all keys take 11 MB or 50 MB, and this master allows 32 MiB.
-    for (value_bytes, fits) in [(1000, true), (5000, false)] {
+    // With their values the events of all keys take 11 MB or 50 MB, and this master allows 32 MiB.
+    for (value_bytes, prev_kv, fits) in [(1000, true, true), (5000, true, false), (5000, false, true)] {
         let store = Solo::new();
         let deadline = Instant::now() + Duration::from_secs(600);
         store.propose(vec![ClusterSetting::VoterMemory.command(256 << 20)], deadline).await.unwrap();
@@ -114,7 +114,7 @@ async fn large_revision_comes_whole_or_cancels_the_watch() {
             let mut streams = Vec::new();
             for (first, end, count) in ranges {
                 let mut stream = open(&server).await;
-                create(&stream, pb::WatchCreateRequest { start_revision, ..of(first, end) });
+                create(&stream, pb::WatchCreateRequest { start_revision, prev_kv, ..of(first, end) });
                 assert_eq!(next(&mut stream).await, "#0 created");
                 streams.push((stream, first, count));
             }

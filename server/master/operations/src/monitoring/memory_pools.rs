@@ -27,6 +27,8 @@ const CODE_BYTES: u64 = 32 << 20;
 /// the pressure.
 const PRESSURE_BEGINS_PERCENT: u64 = 85;
 const PRESSURE_ENDS_PERCENT: u64 = 75;
+/// Above this percentage, slow readers are disconnected.
+const CRITICAL_PERCENT: u64 = 92;
 /// Under pressure the cache keeps this fraction of its size, for the schemas and policies that every request needs.
 const PRESSURE_CACHE_DIVISOR: u64 = 8;
 
@@ -96,6 +98,10 @@ impl MemoryPools {
             }
             (true, false) => tracing::info!(heap_bytes, limit_bytes, "memory is free again"),
             _ => {}
+        }
+        let is_critical = heap_bytes > limit_bytes.saturating_sub(CODE_BYTES) / 100 * CRITICAL_PERCENT;
+        if was_under_pressure && is_critical && self.requests.disconnect_slowest() {
+            tracing::warn!(heap_bytes, limit_bytes, "memory is used up: disconnecting the slowest reader");
         }
         self.requests.resize(request_bytes(limit_bytes) as usize, is_under_pressure);
         if let Some(api) = &self.api {

@@ -116,7 +116,7 @@ impl EtcdPort {
                 let revocations = revocations.clone();
                 async move {
                     if let Socket::Left(tcp) = &socket {
-                        tcp.set_nodelay(true)?;
+                        trireme_net::tcp::set_options(tcp)?;
                     }
                     match tls {
                         Some(tls) => serve_tls(socket, tls, &revocations, service).await,

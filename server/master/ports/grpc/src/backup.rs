@@ -15,11 +15,11 @@ use tonic::Status;
 use trireme_backup::BackupSource;
 
 /// Chunks made ahead of the network.
-const CHUNKS_AHEAD: usize = 4;
+const CHUNKS_AHEAD: usize = 2;
 /// gRPC clients take 4 MiB, and one value may be larger.
 const CHUNK_BYTES_MAX: usize = 2 << 20;
-/// The room for the chunks that are made ahead.
-pub(super) const AHEAD_BYTES: usize = CHUNKS_AHEAD * CHUNK_BYTES_MAX;
+/// The room for the chunks that are made ahead. Most have 256 KiB.
+pub(super) const AHEAD_BYTES: usize = CHUNK_BYTES_MAX;
 
 type Chunks = BoxStream<'static, Result<v1::BackupChunk, Status>>;
 

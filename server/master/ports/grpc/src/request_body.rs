@@ -13,6 +13,7 @@ use tonic::metadata::MetadataMap;
 
 use crate::deadline::deadline;
 use crate::rest_call::{failure, no_room};
+use crate::txn::check_operations;
 use crate::{gzip, response_body};
 
 /// The largest message of an administrator: what a proposal may hold, and a little for what is around it.
@@ -60,6 +61,9 @@ pub(super) async fn read_large(account: Account, call: Request, next: Next) -> R
             BodyError::Broken(error) => Status::from_error(error.into()),
         },
     )?;
+    if head.uri.path() == "/trireme.v1.Store/Txn" {
+        check_operations(message.get(gzip::HEAD_BYTES..).unwrap_or_default())?;
+    }
     let _work = account.reserve(Stage::Work, message.len() * REQUEST_COPIES, deadline).await.map_err(no_room)?;
     drop(room);
     Ok(serve(account, Request::from_parts(head, Body::from(message)), next).await)

@@ -54,7 +54,7 @@ impl Service {
         let mut footprint = txn::Footprint::default();
         footprint.add(txn);
         let keys = footprint.keys.unwrap_or(KeyRange::one(LOWEST_KEY.into()));
-        match self.account.read_past(&*self.store, PastRead::of(keys, revision), until).await {
+        match self.account.empty(Stage::Selection).read_past(&*self.store, PastRead::of(keys, revision), until).await {
             Ok((past, _room)) => Ok(State::replay_txn(past.snapshot, self.keyring.clone(), txn, &footprint.leases)),
             Err(PastError::Read(ReadError::Compacted { .. }) | PastError::NoRoom(_)) => Ok(OpResponses::default()),
             Err(PastError::Read(error)) => Err(status::from_read_error(&error)),
@@ -84,7 +84,7 @@ impl Service {
                     }
                 }
                 let read = PastRead { limit, ..PastRead::of(keys, revision) };
-                return match self.account.read_past(&*self.store, read, until).await {
+                return match room.read_past(&*self.store, read, until).await {
                     Ok((past, room)) => Ok((past.snapshot, room)),
                     Err(PastError::Read(error)) => Err(status::from_read_error(&error)),
                     Err(PastError::NoRoom(refusal)) => Err(no_room(refusal)),

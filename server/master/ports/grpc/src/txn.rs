@@ -12,23 +12,16 @@ const OPERATIONS_MAX: usize = 1024;
 /// The entries of a response. gRPC clients take 4 MiB, and each operation adds less than 64 bytes.
 pub(super) const ENTRY_BYTES_MAX: usize = (4 << 20) - OPERATIONS_MAX * 64;
 
-/// The transaction of a request.
-pub(super) fn read(request: v1::TxnRequest) -> Result<Txn, Status> {
-    if operations(&request) > OPERATIONS_MAX {
+/// Refuses an encoded transaction with too many operations.
+pub(super) fn check_operations(message: &[u8]) -> Result<(), Status> {
+    if api_memory::count_operations(message) > OPERATIONS_MAX {
         return Err(Status::invalid_argument(format!("more than {OPERATIONS_MAX} operations")));
     }
-    level(request)
+    Ok(())
 }
 
-fn operations(request: &v1::TxnRequest) -> usize {
-    let nested = request.then.iter().chain(&request.otherwise).map(|op| match &op.op {
-        Some(v1::op::Op::Txn(txn)) => 1 + operations(txn),
-        _ => 1,
-    });
-    request.compares.len() + nested.sum::<usize>()
-}
-
-fn level(request: v1::TxnRequest) -> Result<Txn, Status> {
+/// The transaction of a request.
+pub(super) fn read(request: v1::TxnRequest) -> Result<Txn, Status> {
     let ops = |ops: Vec<v1::Op>| ops.into_iter().map(operation).collect::<Result<_, _>>();
     Ok(Txn {
         compares: request.compares.into_iter().map(compare).collect::<Result<_, _>>()?,
@@ -72,7 +65,7 @@ fn operation(op: v1::Op) -> Result<Op, Status> {
             Op::Put(Put { key: put.key, value: Some(put.value), lease: Some(put.lease), want_previous: false })
         }
         Wire::Delete(delete) => Op::Delete(Delete { keys: range(delete.keys)?, want_previous: false }),
-        Wire::Txn(txn) => Op::Txn(level(txn)?),
+        Wire::Txn(txn) => Op::Txn(read(txn)?),
     })
 }
 
@@ -175,7 +168,8 @@ mod tests {
         let op = |op| v1::TxnRequest { then: vec![v1::Op { op: Some(op) }], ..Default::default() };
         let put = |key: &'static str| v1::op::Op::Put(v1::PutOp { key: key.into(), ..Default::default() });
         let check = |name: &str, request: v1::TxnRequest, expected: Result<(), &str>| {
-            let read = read(request).map(|_| ()).map_err(|status| status.message().to_owned());
+            let counted = check_operations(&prost::Message::encode_to_vec(&request));
+            let read = counted.and_then(|()| read(request)).map(|_| ()).map_err(|status| status.message().to_owned());
             assert_eq!(read, expected.map_err(str::to_owned), "{name}");
         };
         check("nothing", v1::TxnRequest::default(), Ok(()));
