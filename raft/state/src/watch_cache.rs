@@ -22,7 +22,8 @@ use crate::{Entry, Event, KeyRange, Keyring, Revision, RevisionKey, Snapshot};
 
 /// The number of changes read from disk at a time: a page takes about a millisecond.
 const HISTORY_PAGE: usize = 512;
-/// A batch reads no further page once it has this many bytes from disk, which are its watcher's own copy.
+/// A batch reads no further page once it has read this many bytes from disk. Its events are its watcher's own copy, and the
+/// watcher may keep an old snapshot until it gets a batch.
 const HISTORY_BYTES_MAX: usize = 1 << 20;
 /// A publication that changes more resources wakes all watchers. Clients of etcd's API can make any number.
 const TOUCHED_MAX: usize = 1024;
@@ -411,6 +412,7 @@ impl WatchCacheCursor {
     /// Takes the events that are there, without waiting for more.
     async fn take(&mut self, max: usize) -> Result<EventBatch, WatchError> {
         let mut batch = EventBatch { events: Vec::new(), progress: self.position };
+        let mut read_bytes = 0;
         let mut copied_bytes = 0;
         let mut permit = None;
         loop {
@@ -437,6 +439,7 @@ impl WatchCacheCursor {
                         break;
                     }
                     batch.progress = event.revision;
+                    read_bytes += event.size_bytes();
                     if event.entry.key.starts_with(&self.prefix) {
                         copied_bytes += event.size_bytes();
                         batch.events.push(event);
@@ -446,7 +449,7 @@ impl WatchCacheCursor {
             if planted!(EventsKeptAcrossSnapshot) && from_ring && batch.events.len() < max {
                 batch.progress = batch.progress.max(stop_at);
             }
-            if batch.events.len() >= max || copied_bytes >= HISTORY_BYTES_MAX || batch.progress >= stop_at {
+            if batch.events.len() >= max || read_bytes >= HISTORY_BYTES_MAX || batch.progress >= stop_at {
                 if planted!(BookmarkAheadOfEvents) && batch.progress < stop_at {
                     batch.progress = stop_at;
                 }
