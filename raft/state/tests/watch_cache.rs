@@ -120,3 +120,16 @@ async fn reads_and_watches_below_the_floor_are_refused() {
     let revisions: Vec<u64> = cursor.next(10).await.unwrap().events.iter().map(|event| event.revision).collect();
     assert_eq!(revisions, [4, 5, 6]);
 }
+
+#[tokio::test]
+async fn a_watch_from_disk_reports_progress_and_shares_live_entries() {
+    const KEY: &str = "/registry/core/pods/default/a";
+    let store = Solo::new();
+    put(&store, KEY).await;
+    for _ in 0..20_000 {
+        put(&store, "other").await;
+    }
+    let batch = store.watch(b"/registry/", 1).unwrap().next(100).await.unwrap();
+    assert!(batch.progress < 3000, "{}", batch.progress);
+    assert!(std::sync::Arc::ptr_eq(&batch.events[0].entry, store.snapshot().get(KEY.as_bytes()).unwrap()));
+}

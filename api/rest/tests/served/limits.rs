@@ -271,3 +271,39 @@ async fn a_panic_fails_its_request_and_leaves_nothing_held() {
     assert!(panic_boundary::Part::Request.panics() >= before + 5001);
     assert_eq!(code_of(&broken, "jane").await, 200);
 }
+
+#[tokio::test]
+async fn objects_that_defaults_enlarge_are_converted_in_batches() {
+    const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    const WIDGETS: &str = "/apis/example.com/v1/widgets";
+    let versions = |text: Value| {
+        let schema = json!({"type": "object", "properties": {"text": text}});
+        json!([{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}])
+    };
+    let (server, pool) = small_master().await;
+    let definition = json!({"metadata": {"name": "widgets.example.com"}, "spec": {"group": "example.com", "scope": "Cluster",
+        "names": {"plural": "widgets", "kind": "Widget"}, "versions": versions(json!({"type": "string"}))}});
+    server.post(DEFINITIONS, &definition).await.ok();
+    for _ in 0..10 {
+        server
+            .post(
+                WIDGETS,
+                &json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"generateName": "w"}}),
+            )
+            .await
+            .ok();
+    }
+    let patch = json!({"spec": {"versions": versions(json!({"type": "string", "default": "x".repeat(400_000)}))}});
+    server.patch(&format!("{DEFINITIONS}/widgets.example.com"), "application/merge-patch+json", &patch).await.ok();
+
+    let list = read(ask(&server, "jane", Method::GET, WIDGETS, Body::empty()).await, &pool).await;
+    let list: Value = api_json::from_slice(&list).unwrap();
+    let lengths: Vec<_> =
+        list["items"].as_array().unwrap().iter().map(|item| item["text"].as_str().unwrap().len()).collect();
+    assert_eq!(lengths, [400_000; 10]);
+
+    // A page for gRPC is made in one piece, so it shows the size of a batch.
+    let page = Request::get(WIDGETS).extension(Identity::new("jane", vec!["tenants".to_owned()]));
+    let page = server.call(page.extension(api_rest::PageBytes(usize::MAX)).body(Body::empty()).unwrap()).await.ok();
+    assert_eq!((page["items"].as_array().unwrap().len(), &page["metadata"]["remainingItemCount"]), (2, &json!(8)));
+}

@@ -69,3 +69,16 @@ async fn a_watch_from_the_forgotten_past_says_so() {
     let event: Value = api_json::from_str(next(&mut socket).await.to_text().unwrap()).unwrap();
     assert_eq!((&event["type"], &event["object"]["code"]), (&json!("ERROR"), &json!(410)));
 }
+
+#[tokio::test]
+async fn a_large_event_is_one_message_and_keeps_no_memory() {
+    let pool = std::sync::Arc::<api_memory::Pool>::default();
+    let server = Server::new().await;
+    let server = server.member(server.store.clone(), |config| config.memory = pool.clone()).await;
+    let text = "€".repeat(100_000);
+    server.post(MAPS, &json!({"metadata": {"name": "a"}, "data": {"a": text}})).await.ok();
+    let mut socket = watch(&server, "", "application/json").await;
+    let event: Value = api_json::from_str(next(&mut socket).await.to_text().unwrap()).unwrap();
+    assert!(event["object"]["data"]["a"] == text.as_str());
+    assert_eq!(pool.used_bytes(), 0);
+}
