@@ -55,11 +55,9 @@ def causes(answer: Answer) -> set[tuple[str, str, str]]:
 def describe(answer: Answer) -> str:
     if 200 <= answer.code < 300:
         return f"{answer.code} accepted"
-    return short(
-        f"{answer.code} "
-        + ("; ".join(f"{field} ({reason}): {text}" for field, reason, text in sorted(causes(answer))) or answer.body.get("message", "")),
-        900,
-    )
+    # Each is cut on its own, so that a long one does not hide the one that differs.
+    listed = "; ".join(f"{field} ({reason}): {short(text, 900)}" for field, reason, text in sorted(causes(answer)))
+    return f"{answer.code} {listed or short(answer.body.get('message', ''), 900)}"
 
 
 def _sides(category: str, found: list[tuple[FieldPath, Any, Any]]) -> Difference:

@@ -17,6 +17,10 @@ _INTENDED = {
         r"definitions = {} .* -> 201",
         r'other managedFields .*"f:drivers": {}.* -> =\[\]$',
         r"\| 422 \S+webhookClientConfig.service.name .* -> 422 \S+service.namespace ",
+        r"\| 422 \S+clientConfig.service.name(space)? \(Required[^;]* -> 422 \S+service.name(space)? \(Required[^;]*$",
+        r"\.(all|any|one)Of = \[\] \| accepts what the reference refuses",
+        r'ServiceAccount v1 \| secrets.* other managedFields \| =\[\] -> .*"k:{}"',
+        r"^watch \| Namespace v1 \| delete .*\| \S+finalizers\[0\]=(\S+); \S+=(\S+) -> \S+finalizers\[0\]=\2; \S+=\1$",
     ],
     "a Service is validated before anything is allocated": [r"^create \| Service .*other field path .*nodePort \(Duplicate\).* -> 422"],
     "accepted by an earlier release": [r"^field selector \| (ReplicaSet .* status.replicas|PodCertificateRequest .* metadata.namespace)"],
@@ -38,6 +42,7 @@ _GATED_FIELDS = (
     r"ontainers\[\d\].restartPolicy|hostnameOverride|fileKeyRef|clusterTrustBundle|podCertificate|preventPodSchedulingIfMissing"
     r"|extendedResourceName|sharedCounters|consumesCounters|perDeviceNodeSelection|(exactly|firstAvailable\[\d\]).capacity"
     r"|distinctAttribute|bindingFailureConditions|consumedCapacity|extendedResourceClaimStatus|\.tolerance|Error\.errorCode"
+    r"|bindsToNode|bindingConditions|shareID|nodeAllocatableUpdatePeriodSeconds"
 )
 # These count only if the reference is older than the release that Trireme follows.
 _CHANGED_SINCE_1_34 = {
@@ -58,6 +63,9 @@ _CHANGED_SINCE_1_34 = {
         r"^watch \| (Pod|ResourceSlice) [^|]+\| create .* code=422.* -> code=201",
         r"^update \| Pod .*sources.*other field path .* -> 422 .*clusterTrustBundle",
         r"other field path .* -> 422 \S+constraints.*distinctAttribute",
+        r"other field path .*valueFrom .* must specify one of.* -> 422 .*fileKeyRef.volumeName \(NotFound",
+        r"projected.sources\[\d\]\.\w+ = .*\| 201 accepted -> 422 [^;]* more than 1 volume type per source$",
+        r"DeviceClass [^|]+\| spec.extendedResourceName .*\| metadata.generation=1 -> metadata.generation=2$",
         r'spec.volumes=absent -> .*"image": {',
         r"refuses what the reference accepts .*allocatedResourcesStatus",
         r"CSINode .* status=absent -> status={}$",
@@ -76,7 +84,13 @@ _CHANGED_SINCE_1_34 = {
         r'\[\] -> \["spec.(externalIPs is deprecated|serviceAccountTokenInSecrets is unset)',
         r"accepted -> 422 .*must not (have leading 0s|have bits set beyond|be an IPv4-mapped)",
         r"Ingress .*service.name .*DNS-1035.* -> 20[01]",
-        r"other cause type .* -> 422 \S+\.(attacher|opaque.driver|conditions\[\d\].type) \(Required",
+        r"other cause type .* -> 422 \S+\.(attacher|driver|conditions\[\d\].(type|status)) \(Required",
+        r"other cause type .* -> 422 .*spec.(maxReplicas \(Required|providerID \(Invalid)",
+        r"other field path \| 422 (\S+conditions\[\d\]).type \(Duplicate.* -> 422 \1 \(Duplicate",
+        r"other field path .*multiple fields are set; .* -> 422 [^;]*`firstAvailable` is required, but multiple fields are set$",
+        r"^update \| Job .*other field path .*labels\[\S*(controller-uid|job-name)\] .* -> 422",
+        r"^binding .* 201 accepted -> 422 target.name \(Invalid",
+        r'CustomResourceDefinition .*\.format = .*\| \[\] -> \["unrecognized format',
         r"PriorityLevelConfiguration .*\| 422 \S+type \(NotSupported.* -> 422 .*type \(Required",
         r"^update \| (ResourceClaim\w*|StorageClass) .*other (cause type|field path) .* -> 422 \w+ \(Invalid",
         r"\| Resource\w+ .*other (cause type|field path) \| 422 \S+(attributes\[|matchAttribute|name \(Duplicate)",
