@@ -11,13 +11,14 @@ mod prune;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use api_json::{Value, json};
 use axum::Router;
 use futures::future::BoxFuture;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::client::{Applied, Client};
 use self::origin::Origin;
@@ -26,6 +27,8 @@ use self::origin::Origin;
 const LOOK_PERIOD: Duration = Duration::from_secs(2);
 /// All is applied again after this, which undoes changes by hand. It writes only what differs.
 const APPLY_PERIOD: Duration = Duration::from_secs(60);
+/// A read that takes longer is logged: even a slow disk has answered by then.
+const SLOW_READ: Duration = Duration::from_secs(30);
 const INVENTORIES: &str = "/api/v1/namespaces/kube-system/configmaps?labelSelector=trireme.io/manifests";
 
 /// When each object that is in no file is to be pruned, by uid. A round with errors starts the delays again.
@@ -53,7 +56,8 @@ pub fn run(api: Router, master: Master, directory: PathBuf) -> BoxFuture<'static
         let mut missing = Missing::new();
         loop {
             sleep(LOOK_PERIOD).await;
-            let listing = files::list(&directory).with_context(|| format!("reading {}", directory.display()));
+            let listing = read_directory(&directory, files::list).await.and_then(|listed| Ok(listed?));
+            let listing = listing.with_context(|| format!("reading {}", directory.display()));
             if listing.as_ref().ok() != seen.as_ref() {
                 (seen, pause) = (listing.as_ref().ok().cloned(), LOOK_PERIOD);
             } else if Instant::now() < due {
@@ -70,6 +74,20 @@ pub fn run(api: Router, master: Master, directory: PathBuf) -> BoxFuture<'static
             (reported, pause) = (errors, (pause * 2).min(APPLY_PERIOD));
         }
     })
+}
+
+/// Reads on a thread for blocking calls, so that a network disk that hangs stops the manifests and not the master.
+async fn read_directory<T: Send + 'static>(
+    directory: &Path,
+    read: impl FnOnce(&Path) -> T + Send + 'static,
+) -> Result<T> {
+    let path = directory.to_owned();
+    let mut reading = tokio::task::spawn_blocking(move || read(&path));
+    if let Ok(outcome) = timeout(SLOW_READ, &mut reading).await {
+        return Ok(outcome?);
+    }
+    tracing::warn!("a read in {} hangs, so no manifest is applied: check the disks there", directory.display());
+    Ok(reading.await?)
 }
 
 /// One round. Returns what has failed, which the inventory shows too.
@@ -91,11 +109,11 @@ async fn reconcile(
         return Ok(Vec::new());
     }
     let read_at = Instant::now();
-    let mut errors = Vec::new();
-    let wanted = wanted_objects(directory, listing, &mut errors);
+    let listing = Arc::new(listing.clone());
+    let listed = listing.clone();
+    let (wanted, mut errors) = read_directory(directory, move |root| wanted_objects(root, &listed)).await?;
     let mut applied = BTreeMap::new();
-    for (file, object) in wanted {
-        let origin = Origin::of(directory, Path::new(&file));
+    for Definition { file, origin, object } in wanted {
         match client.apply(&object).await {
             Ok(found) => _ = applied.insert(found.uid.clone(), Applied { origin, ..found }),
             Err(error) => errors.push(format!("{file}: {} {}: {error:#}", object["kind"], object["metadata"]["name"])),
@@ -107,7 +125,10 @@ async fn reconcile(
             continue;
         }
         let prune_at = missing_before.get(&earlier.uid).copied().unwrap_or(read_at + prune::DELAY);
-        if is_complete && let Some(emptied) = earlier.origin.emptied_directory(directory, listing) {
+        let origin = earlier.origin.clone();
+        let listed = listing.clone();
+        let find_emptied = move |root: &Path| origin.emptied_directory(root, &listed);
+        if is_complete && let Some(emptied) = read_directory(directory, find_emptied).await? {
             let error = format!(
                 "{} is empty and may not be mounted, so its objects stay; to delete them, put a .yaml file with only a comment there",
                 emptied.display()
@@ -135,26 +156,36 @@ async fn reconcile(
     Ok(errors)
 }
 
-/// The objects to apply, in order, each with its file. Of several definitions, the last in the highest directory counts.
-fn wanted_objects(directory: &Path, listing: &files::Listing, errors: &mut Vec<String>) -> Vec<(String, Value)> {
+/// An object in a file.
+struct Definition {
+    file: String,
+    origin: Origin,
+    object: Value,
+}
+
+/// The objects to apply, in order, and the errors of files. Of several definitions, the last in the highest directory counts.
+fn wanted_objects(directory: &Path, listing: &files::Listing) -> (Vec<Definition>, Vec<String>) {
+    let mut errors = Vec::new();
     let mut paths: Vec<&PathBuf> = listing.keys().collect();
     paths.sort_by_key(|path| Reverse(path.components().count()));
     let mut wanted = Vec::new();
     let mut positions = BTreeMap::new();
     for path in paths {
+        let file = path.display().to_string();
+        // Before the read: a disk that goes away after it must not leave the bare mount point as the origin.
+        let origin = Origin::of(directory, Path::new(&file));
         let objects = files::read(&directory.join(path));
-        for object in objects.map_err(|error| errors.push(format!("{}: {error:#}", path.display()))).unwrap_or_default()
-        {
+        for object in objects.map_err(|error| errors.push(format!("{file}: {error:#}"))).unwrap_or_default() {
             let position = *positions.entry(identity(&object)).or_insert(wanted.len());
-            let definition = (path.display().to_string(), object);
+            let definition = Definition { file: file.clone(), origin: origin.clone(), object };
             match wanted.get_mut(position) {
                 Some(earlier) => *earlier = definition,
                 None => wanted.push(definition),
             }
         }
     }
-    wanted.sort_by_key(|(_, it)| it["kind"] != "Namespace" && it["kind"] != "CustomResourceDefinition");
-    wanted
+    wanted.sort_by_key(|it| it.object["kind"] != "Namespace" && it.object["kind"] != "CustomResourceDefinition");
+    (wanted, errors)
 }
 
 fn identity(object: &Value) -> [String; 4] {
@@ -164,4 +195,34 @@ fn identity(object: &Value) -> [String; 4] {
 
 fn entries(inventory: &Value) -> Vec<Applied> {
     api_json::from_slice(inventory["data"]["objects"].as_str().unwrap_or_default().as_bytes()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+    use std::sync::mpsc;
+
+    use rustix::fs::{CWD, Mode, mkfifoat};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_read_that_hangs_blocks_no_other_task() {
+        let directory = tempfile::tempdir().unwrap();
+        let pipe = directory.path().join("a.yaml");
+        mkfifoat(CWD, &pipe, Mode::RWXU).unwrap();
+        let api = Router::new().fallback(async || "{}");
+        let master = Master { name: "m1".to_owned(), birth: String::new(), members: Box::new(Vec::new) };
+        tokio::spawn(run(api, master, directory.path().to_owned()));
+
+        let other_task = tokio::task::spawn_blocking(move || {
+            // The pipe opens when the master reads it, and that read lasts until it is closed.
+            let _writer = File::create(pipe).unwrap();
+            drop(directory);
+            let (sender, receiver) = mpsc::channel();
+            tokio::spawn(async move { sender.send(()) });
+            receiver.recv_timeout(Duration::from_secs(60))
+        });
+        assert_eq!(other_task.await.unwrap(), Ok(()));
+    }
 }

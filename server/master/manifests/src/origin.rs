@@ -3,6 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use serde::{Deserialize, Serialize};
 
 use crate::files::Listing;
@@ -14,6 +15,15 @@ pub struct Origin {
     directory: String,
     /// The file systems of that directory and of its parents.
     devices: Vec<Option<u64>>,
+    /// Those of them that are mount points. A bind mount may have the device of the directory that it covers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    mount_points: Vec<PathBuf>,
+}
+
+/// Linux tells this from version 5.8.
+fn is_mount_point(path: &Path) -> bool {
+    let found = statx(CWD, path, AtFlags::empty(), StatxFlags::empty());
+    found.is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }
 
 fn device(path: &Path) -> Option<u64> {
@@ -24,7 +34,9 @@ impl Origin {
     pub fn of(root: &Path, file: &Path) -> Self {
         let directory = file.parent().unwrap_or(file);
         let devices = directory.ancestors().map(|parent| device(&root.join(parent))).collect();
-        Self { directory: directory.display().to_string(), devices }
+        let mount_points =
+            directory.ancestors().filter(|parent| is_mount_point(&root.join(parent))).map(Path::to_owned).collect();
+        Self { directory: directory.display().to_string(), devices, mount_points }
     }
 
     /// A directory on its path that has no manifests, and is a link or has lost its file system.
@@ -33,7 +45,8 @@ impl Origin {
             // Without a final slash, which would follow a link.
             let path: PathBuf = root.join(parent).components().collect();
             let is_empty = path.exists() && !listing.keys().any(|file| file.starts_with(parent));
-            (is_empty && (path.is_symlink() || device(&path) != *earlier)).then_some(path)
+            let is_unmounted = self.mount_points.iter().any(|point| point == parent) && !is_mount_point(&path);
+            (is_empty && (path.is_symlink() || is_unmounted || device(&path) != *earlier)).then_some(path)
         })
     }
 }
@@ -64,6 +77,18 @@ mod tests {
 
         fs::remove_file(root.join("shop")).unwrap();
         assert_eq!(emptied(), None);
+    }
+
+    #[test]
+    fn an_empty_directory_is_away_without_its_bind_mount() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        fs::create_dir(root.join("proc")).unwrap();
+        let file = Path::new("proc/a.yaml");
+        let mut origin = Origin::of(root, file);
+        assert_eq!(origin.emptied_directory(root, &Listing::new()), None);
+        origin.mount_points = Origin::of(Path::new("/"), file).mount_points;
+        assert_eq!(origin.emptied_directory(root, &Listing::new()), Some(root.join("proc")));
     }
 
     #[test]
