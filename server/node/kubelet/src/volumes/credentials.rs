@@ -35,6 +35,18 @@ pub struct Credential {
     /// Path and content.
     pub files: Vec<(String, String)>,
     pub renew_at_us: i64,
+    fetched_at_us: i64,
+}
+
+impl Credential {
+    fn new(files: Vec<(String, String)>, renew_at_us: i64) -> Self {
+        Self { files, renew_at_us, fetched_at_us: now_us() }
+    }
+
+    /// Whether it must be fetched again. One from the future was fetched while the clock was ahead, and may not be valid yet.
+    pub fn is_due(&self, now_us: i64) -> bool {
+        !(self.fetched_at_us..self.renew_at_us).contains(&now_us)
+    }
 }
 
 pub async fn fetch(context: &Context, pod: &Pod, source: &VolumeProjection) -> Result<Credential> {
@@ -51,7 +63,7 @@ async fn token(context: &Context, pod: &Pod, source: &ServiceAccountTokenProject
     let answer = request_token(&context.client, pod, source.audience(), source.expiration_seconds()).await?;
     let renew_in_s = RENEW_MAX_S.min(answer.spec().expiration_seconds().unwrap_or(0) * RENEW_AT_PERCENT / 100);
     let files = vec![(source.path().to_owned(), answer.status().token().to_owned())];
-    Ok(Credential { files, renew_at_us: now_us() + renew_in_s * 1_000_000 })
+    Ok(Credential::new(files, now_us() + renew_in_s * 1_000_000))
 }
 
 async fn trust_bundle(context: &Context, source: &ClusterTrustBundleProjection) -> Result<Credential> {
@@ -70,7 +82,7 @@ async fn trust_bundle(context: &Context, source: &ClusterTrustBundleProjection) 
         blocks.filter_map(|block| Some(format!("{}\n", &block[block.find("-----BEGIN")?..]))).collect();
     ensure!(!anchors.is_empty() || source.optional() == Some(true), "no ClusterTrustBundle matches {}", source.json());
     let files = vec![(source.path().to_owned(), anchors.into_iter().collect())];
-    Ok(Credential { files, renew_at_us: now_us() + BUNDLE_REFRESH_US })
+    Ok(Credential::new(files, now_us() + BUNDLE_REFRESH_US))
 }
 
 async fn certificate(context: &Context, pod: &Pod, source: &PodCertificateProjection) -> Result<Credential> {
@@ -104,7 +116,7 @@ async fn certificate(context: &Context, pod: &Pod, source: &PodCertificateProjec
     ];
     let files =
         parts.into_iter().filter_map(|(field, content)| Some((source.text(field)?.to_owned(), content))).collect();
-    Ok(Credential { files, renew_at_us: status.begin_refresh_at().us().unwrap_or(0) })
+    Ok(Credential::new(files, status.begin_refresh_at().us().unwrap_or(0)))
 }
 
 /// Creates a PodCertificateRequest, and returns its status once it is issued.
@@ -128,5 +140,20 @@ async fn signed(context: &Context, pod: &Pod, spec: PodCertificateRequestSpec) -
             ensure!(verdict.type_() == "Issued", "{}: {}", verdict.reason(), verdict.message());
             return Ok(status);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_credential_is_due_when_the_clock_is_set_back() {
+        let hour_us = 3_600_000_000;
+        let credential = Credential::new(Vec::new(), now_us() + hour_us);
+        for (hours, is_due) in [(0, false), (1, true), (-1, true)] {
+            assert_eq!(credential.is_due(now_us() + hours * hour_us), is_due, "{hours}");
+        }
+        assert!(Credential::default().is_due(now_us()));
     }
 }

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Error, Result};
 use api_types::core::{Pod, VolumeProjection};
@@ -20,6 +21,8 @@ use crate::pod_table::PodHandle;
 
 /// After a failed update, and the least time between renewals. Containers keep the last files meanwhile.
 const RETRY_US: i64 = 10_000_000;
+/// Between two looks at the wall clock, whose correction makes credentials due. The kubelet updates volumes as often.
+const CLOCK_PERIOD: Duration = Duration::from_secs(60);
 
 pub struct Writer {
     context: Arc<Context>,
@@ -65,6 +68,11 @@ impl Writer {
                 () = self.sources.changed() => {}
                 Ok(()) = self.pod.changed() => {}
                 () = sleep_until(again_at_us) => {}
+                () = tokio::time::sleep(CLOCK_PERIOD), if !self.credentials.is_empty() => {
+                    if !self.credentials.iter().any(|(_, credential)| credential.is_due(now_us())) {
+                        continue;
+                    }
+                }
             }
             let written = contain_future(Part::Pod, Box::pin(self.write())).await;
             again_at_us = match written.unwrap_or_else(|panic| Err(panic.into())) {
@@ -80,9 +88,7 @@ impl Writer {
 
     async fn write(&mut self) -> Result<()> {
         let pod = self.pod.borrow_and_update().clone();
-        for (source, credential) in
-            self.credentials.iter_mut().filter(|(_, credential)| credential.renew_at_us <= now_us())
-        {
+        for (source, credential) in self.credentials.iter_mut().filter(|(_, credential)| credential.is_due(now_us())) {
             *credential = Box::pin(credentials::fetch(&self.context, &pod, source)).await?;
         }
         let credentials: Vec<_> =
