@@ -39,6 +39,12 @@ trireme import --check
 trireme import --output imported --encryption-provider-config m1/encryption
 trireme export --for kube-apiserver --tls-dir m1/tls --backup saved --encryption-provider-config m1/encryption exported
 trireme keys reencrypt m1/tls/secrets.key
+trireme certs issue --authority=authority --admin=issued --master=m9=m9
+trireme certs client --authority=authority --user=jane --out=jane
+trireme certs kubeconfig --admin=issued
+trireme certs show m1/tls/apiserver.crt
+trireme certs revoke --user=jane --yes
+trireme certs revocations
 kubectl get events -A -o yaml
 kubectl get --raw /metrics
 kubectl get --raw /trireme/cluster";
