@@ -187,7 +187,7 @@ fn parse<T: FromStr<Err = String>>(file: &[u8]) -> Result<T> {
 }
 
 fn certificates(path: &Path) -> Result<String> {
-    let pem = std::fs::read_to_string(path)?;
+    let pem = api_text::decode(&std::fs::read(path)?)?.into_owned();
     ensure!(!tls::roots(&pem)?.is_empty(), "it holds no certificate");
     Ok(pem)
 }

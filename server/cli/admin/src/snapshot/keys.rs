@@ -13,10 +13,10 @@ use raft_state::object_history::HistoryDelta;
 use raft_state::{Keyring as _, Payload, VersionRecord};
 use trireme_backup::recovery::{ClusterFiles, INSTALLATION, SECRETS_KEY};
 use trireme_backup::restore::RecoveredState;
-use trireme_pki::keyring::{Keyring, passphrase};
+use trireme_pki::keyring::Keyring;
 
 use super::lost_objects::LostObjects;
-use super::{authority, recovery_key};
+use super::{authority, passphrase, recovery_key};
 
 /// The Secret from which joining masters take the backup location and its keys.
 const BACKUP_LOCATION: &str = "/registry/core/secrets/kube-system/trireme-backups";
@@ -74,7 +74,7 @@ impl KeyArgs {
         if let Some(path) = &self.passphrase_file {
             let wrapped =
                 state.keys.as_ref().context("the backup has no passphrase-protected keys: use --secrets-key")?;
-            keys.keyring = Some(Keyring::unwrap(wrapped, &passphrase(path)?)?);
+            keys.keyring = Some(passphrase::unwrap_keys(wrapped, path)?);
         }
         state.files.retain(|files| !files.is_empty());
         let opened = state.files.iter().find_map(|files| ClusterFiles::decrypt(files, keys.keyring.as_ref()?));

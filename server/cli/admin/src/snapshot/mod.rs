@@ -8,6 +8,7 @@ mod keys;
 mod list;
 mod local_volumes;
 mod lost_objects;
+mod passphrase;
 mod recovery_key;
 mod restore;
 mod save;

@@ -4,6 +4,8 @@
 mod accidents;
 #[path = "markers.rs"]
 mod markers;
+#[path = "saved_files.rs"]
+mod saved_files;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, ErrorKind};
