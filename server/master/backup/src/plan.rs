@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use raft_state::store::{ReadLevel, Store};
-use raft_state::{BackupTimeline, MetadataRecord, Snapshot};
+use raft_state::{BackupTimeline, MetadataRecord, Revision, Snapshot};
 
 use crate::catalog::listing::Label;
 use crate::catalog::{Catalog, Timeline};
@@ -69,19 +69,45 @@ impl BackupContext {
             tokio::time::sleep(LINEAGE_POLL).await;
         };
 
-        let stored = || self.store.snapshot().cluster_metadata().record::<BackupTimeline>();
-        if stored().is_none() {
-            self.store.propose(vec![BackupTimeline(rand::random()).command()], deadline).await?;
+        if self.timeline().is_none() {
+            self.draw_timeline().await?;
         }
-        let name =
-            format!("{}.{}", name::plain(&self.source.cluster), stored().context("the timeline was not stored")?);
+        let name = self.timeline().context("the timeline was not stored")?;
         Label::of_lineage(&name, lineage).write(&self.plan.target).await?;
         Ok(name)
     }
 
-    /// What the target has of a timeline.
+    fn timeline(&self) -> Option<String> {
+        let drawn = self.store.snapshot().cluster_metadata().record::<BackupTimeline>()?;
+        Some(format!("{}.{drawn}", name::plain(&self.source.cluster)))
+    }
+
+    async fn draw_timeline(&self) -> Result<()> {
+        self.store.propose(vec![BackupTimeline(rand::random()).command()], Instant::now() + STORE_LIMIT).await?;
+        Ok(())
+    }
+
+    /// Passes if the cluster may continue a timeline whose files reach `listed`.
+    ///
+    /// A cluster that is behind its backups was rolled back, as to a snapshot of its disk. It uses their revisions again for other
+    /// changes, so it gets a new timeline.
+    pub(crate) async fn check_rollback(&self, timeline: &str, listed: Revision) -> Result<()> {
+        let is_current = || self.timeline().is_some_and(|it| it == timeline);
+        if listed > self.store.snapshot().revision() {
+            let _drawing = self.drawing.lock().await;
+            if listed > self.read_latest().await?.revision() && is_current() {
+                self.draw_timeline().await?;
+            }
+        }
+        ensure!(is_current(), "the cluster was rolled back behind its backups {timeline}, and begins a new timeline");
+        Ok(())
+    }
+
+    /// What the target has of the cluster's timeline.
     pub(crate) async fn list(&self, timeline: &str) -> Result<Timeline> {
-        Ok(Catalog::read(&self.plan.target).await?.into_timeline(timeline))
+        let listed = Catalog::read(&self.plan.target).await?.into_timeline(timeline);
+        self.check_rollback(timeline, listed.last().revision).await?;
+        Ok(listed)
     }
 
     pub(crate) async fn space(&self) -> Space {

@@ -10,7 +10,8 @@ use rustix::io::Errno;
 pub enum TargetErrorKind {
     /// The target is unreachable or busy, or the cause is unknown. The same request may succeed later.
     Unavailable,
-    /// The target declines until somebody intervenes: wrong keys, no permission, no such bucket, no space, an archived object.
+    /// The target declines until somebody intervenes: wrong keys, no permission, no such bucket, no space, an archived object,
+    /// a bad sector.
     Refused,
     /// The target answers, and does not have the file.
     Missing,
@@ -49,9 +50,12 @@ impl TargetErrorKind {
         if let Some(kind) = error.get_ref().and_then(|inner| Self::of_cause(inner)) {
             return kind;
         }
-        // File systems report failed checksums with these. EIO is no evidence: a network file system also reports outages with it.
-        if matches!(Errno::from_io_error(error), Some(Errno::BADMSG | Errno::UCLEAN)) {
-            return Self::Damaged;
+        match Errno::from_io_error(error) {
+            // File systems report failed checksums with these.
+            Some(Errno::BADMSG | Errno::UCLEAN) => return Self::Damaged,
+            // A bad sector, which no retry cures. But the file may be sound: a network file system reports outages like this.
+            Some(Errno::IO) => return Self::Refused,
+            _ => {}
         }
         match error.kind() {
             ErrorKind::NotFound => Self::Missing,
@@ -80,7 +84,9 @@ mod tests {
         let in_download = io::Error::other(TargetError { kind: Refused, cause: anyhow!("403") });
         assert_eq!(kind(raft_backup::Error::Io(in_download).into()), Refused);
         assert_eq!(kind(raft_backup::Error::NotABackup.into()), Damaged);
-        for (errno, expected) in [(Errno::NOENT, Missing), (Errno::NOSPC, Refused), (Errno::IO, Unavailable)] {
+        for (errno, expected) in
+            [(Errno::NOENT, Missing), (Errno::NOSPC, Refused), (Errno::IO, Refused), (Errno::TIMEDOUT, Unavailable)]
+        {
             assert_eq!(kind(io::Error::from(errno).into()), expected);
         }
         assert_eq!(kind(anyhow!("unknown")), Unavailable);

@@ -59,11 +59,13 @@ pub(super) struct BaseKeeper<'a> {
 impl BaseKeeper<'_> {
     pub(super) async fn newest_chain(&self) -> Result<Option<Chain>> {
         let catalog = Catalog::of(Listing::read_newest_chain(self.archive).await?);
-        Ok(catalog.into_timeline(&self.archive.timeline).newest_chain())
+        let listed = catalog.into_timeline(&self.archive.timeline);
+        self.context.check_rollback(&self.archive.timeline, listed.last().revision).await?;
+        Ok(listed.newest_chain())
     }
 
     /// Writes a base backup whenever the newest one does not lead to the uploaded changes, has other keys, or has a full chain.
-    pub(super) async fn run(&self, mut uploaded: watch::Receiver<Uploaded>) -> Result<()> {
+    pub(super) async fn run(&self, mut uploaded: watch::Receiver<Uploaded>, mut has_base: bool) -> Result<()> {
         let BackupContext { plan, status, .. } = self.context;
         let mut budget = self.budget(&self.context.list(&self.archive.timeline).await?).await;
         let mut scrubbed = Scrubbed::new(None);
@@ -71,7 +73,7 @@ impl BaseKeeper<'_> {
         let mut scrub_at = Instant::now() + SCRUB_PERIOD;
         loop {
             let before = *uploaded.borrow_and_update();
-            let mut chain = self.newest_chain().await?.filter(|chain| chain.revision() >= before.revision);
+            let mut chain = self.newest_chain().await?.filter(|chain| has_base && chain.revision() >= before.revision);
             if Instant::now() >= scrub_at {
                 if let Some(found) = &chain
                     && !is_sound(self.scrub(found, &mut scrubbed).await)?
@@ -90,6 +92,7 @@ impl BaseKeeper<'_> {
             };
             if room == 0 {
                 let base = self.write_base().await?;
+                has_base = true;
                 status.set_has_base(true);
                 budget = self.prune(&base).await?;
                 scrubbed = Scrubbed::new(Some(base));

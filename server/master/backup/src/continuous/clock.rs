@@ -25,6 +25,8 @@ const TOLERANCE_US: i64 = 1_000_000;
 pub(super) struct Discontinuity {
     /// The store's revision at that point.
     pub(super) revision: Revision,
+    /// The wall clock at that point.
+    time_us: i64,
     /// How far the wall clock had been set by then, in all.
     stepped_us: i64,
 }
@@ -68,7 +70,7 @@ impl RevisionClock {
         let stepped_us = now_us - self.wall.unstepped_us();
         if marks.times.is_empty() || (stepped_us - marks.discontinuity.stepped_us).abs() > TOLERANCE_US {
             tracing::debug!(revision, stepped_us, "the backup has no exact times before this revision");
-            marks.discontinuity = Discontinuity { revision, stepped_us };
+            marks.discontinuity = Discontinuity { revision, time_us: now_us, stepped_us };
         }
         if marks.times.back().is_none_or(|(last, _)| *last < revision) {
             if marks.times.len() == MARKS_MAX {
@@ -86,6 +88,12 @@ impl RevisionClock {
     /// Whether this master can confirm that the store was at a revision at a time. It cannot if it lagged, or has another clock.
     pub(super) fn confirms(&self, revision: Revision, time_us: i64) -> bool {
         revision > self.discontinuity().revision && self.time_of(revision).0 <= time_us + TOLERANCE_US
+    }
+
+    /// Whether this master has seen a lower revision at a later time. Then the store was rolled back, or a clock is wrong.
+    pub(super) fn contradicts(&self, revision: Revision, time_us: i64) -> bool {
+        let seen = self.discontinuity();
+        revision > seen.revision && time_us + TOLERANCE_US < seen.time_us
     }
 
     /// The time of a revision, and the last revision that shares it. A revision without a mark has the present time.

@@ -89,9 +89,10 @@ impl ContinuousBackup {
         let keeper = BaseKeeper { context, archive: &archive, clock: &self.clock };
         keeper.relieve_disk().await?;
         let latest = store.snapshot().revision();
-        let chain = keeper.newest_chain().await?.filter(|chain| store.watch(b"", chain.revision()).is_ok());
+        let chain = keeper.newest_chain().await?.filter(|chain| self.can_continue(chain));
         let revision = chain.as_ref().map_or(latest, Chain::revision);
-        context.status.set_has_base(chain.is_some());
+        let has_base = chain.is_some();
+        context.status.set_has_base(has_base);
 
         let collector = Collector {
             store,
@@ -106,7 +107,16 @@ impl ContinuousBackup {
         let (output, collected) = mpsc::channel(1);
         let (progress, uploaded) = watch::channel(Uploaded { revision, bytes: 0 });
         let uploading = self.upload(&archive, collected, progress);
-        tokio::try_join!(uploading, keeper.run(uploaded), collector.run(output)).map(drop)
+        tokio::try_join!(uploading, keeper.run(uploaded, has_base), collector.run(output)).map(drop)
+    }
+
+    fn can_continue(&self, chain: &Chain) -> bool {
+        // A cluster that was rolled back may have passed the chain's revision before it reached the target.
+        if chain.segments.last().is_some_and(|last| self.clock.contradicts(last.revision, last.time_us)) {
+            tracing::debug!("the continuous backup may have changes that this cluster lacks, so it gets a new base");
+            return false;
+        }
+        self.context.store.watch(b"", chain.revision()).is_ok()
     }
 
     async fn upload(

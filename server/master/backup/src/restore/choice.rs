@@ -44,6 +44,16 @@ impl KeyMatches {
         }
         Ok(matches)
     }
+
+    /// Warnings about clusters of other keys that began after a timeline had ended. The user may have taken an old key.
+    pub(super) fn describe_newer(&self, all: &[Timeline], restored: &Timeline) -> Vec<String> {
+        let newer = all
+            .iter()
+            .filter(|it| self.locked.contains(&it.name) && it.name != restored.name && !restored.outlasts_start_of(it));
+        newer
+            .map(|it| format!("the newer backups of {} are skipped, because the key does not decrypt them", it.name))
+            .collect()
+    }
 }
 
 /// The timelines that the selection may mean, in the catalog's order. For the latest state that is exactly one.
@@ -71,6 +81,11 @@ pub(super) fn candidates(
     }
     if selection.point == RestorePoint::Latest {
         check_succession(&chosen)?;
+        if last.backups.is_empty()
+            && let Some(earlier) = chosen.iter().rfind(|it| !it.backups.is_empty())
+        {
+            return Err(RestoreError::NoFullBackup { latest: last.name.clone(), earlier: earlier.name.clone() });
+        }
         chosen.drain(..chosen.len() - 1);
     }
     Ok(chosen)

@@ -78,6 +78,9 @@ pub async fn read(target: &BackupTarget, selection: &Selection<'_>) -> Result<Re
         return Err(RestoreError::Refused(downloader.failures));
     }
     state.warnings = downloader.failures;
+    if selection.cluster.is_none() {
+        state.warnings.extend(matches.describe_newer(&all, timeline));
+    }
     if has_loss {
         state.warnings.extend(describe_gap(target, timeline, goal.revision).await);
         state

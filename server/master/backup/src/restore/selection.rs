@@ -60,6 +60,14 @@ pub enum RestoreError {
         /// The timeline after it.
         empty: String,
     },
+    /// The last cluster was lost before its first full backup.
+    #[error("the last cluster, {latest}, has no full backup. Give --from-cluster {earlier} for the one before it")]
+    NoFullBackup {
+        /// The timeline that has only changes.
+        latest: String,
+        /// The last one that can be restored.
+        earlier: String,
+    },
     /// The key opens only a cluster that seems to have been replaced.
     #[error(
         "wrong key: it does not decrypt the later backups of {later}. Use the recovery key that was saved last, or give --from-cluster {opened}"

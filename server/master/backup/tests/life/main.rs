@@ -7,6 +7,8 @@ mod checks;
 mod events;
 mod member;
 mod model;
+mod refusals;
+mod rollback;
 mod world;
 
 use rand::Rng;
@@ -68,11 +70,16 @@ fn a_restore_equals_the_model_or_refuses() {
 
 #[tokio::test(start_paused = true)]
 async fn the_leader_replaces_a_chain_with_a_damaged_segment() {
+    Box::pin(check_chain_is_replaced(|segment| std::fs::write(segment, "").unwrap())).await;
+    Box::pin(check_chain_is_replaced(refusals::add_bad_sector)).await;
+}
+
+async fn check_chain_is_replaced(damage: fn(&std::path::Path)) {
     let mut world = World::new(1).await;
     world.keep_one_chain();
     world.work(4, 5000).await;
     let segment = files(&world.path("disk/0/continuous/changes")).pop().unwrap();
-    std::fs::write(segment, "").unwrap();
+    damage(&segment);
     world.has_damage = true;
     world.work(4, 20_000).await;
 

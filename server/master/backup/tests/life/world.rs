@@ -12,8 +12,8 @@ use clap::{Args, FromArgMatches};
 use raft_backup::RevisionBump;
 use raft_state::store::{Store, StoreStatus};
 use raft_state::{
-    Action, Command, Expect, Keyring as _, Lineage, LineageId, LineageRecord, MetadataRecord, ObjectCommand, Payload,
-    Revision, Scalars, State,
+    Action, BackupTimeline, Command, Expect, Keyring as _, Lineage, LineageId, LineageRecord, MetadataRecord,
+    ObjectCommand, Payload, Revision, Scalars, State,
 };
 use rand::distr::{Alphanumeric, SampleString};
 use rand::rngs::StdRng;
@@ -225,6 +225,18 @@ impl World {
         let status = Arc::<BackupStatus>::default();
         let scheduler = BackupScheduler::start(store.clone(), source, plan, String::new(), status.clone());
         self.cluster.masters.insert(index, Master { store, scheduler, status });
+    }
+
+    /// Starts the masters from copies of their disks from before the first object was written.
+    pub async fn roll_back(&mut self) {
+        self.cluster.masters.clear();
+        self.pass(3000..9000).await;
+        let before = std::mem::replace(&mut self.cluster.store, Solo::new()).snapshot();
+        self.cluster.apply(before.cluster_metadata().record::<LineageRecord>().unwrap().command()).await;
+        self.cluster.apply(before.cluster_metadata().record::<BackupTimeline>().unwrap().command()).await;
+        self.cluster.state.objects.clear();
+        (0..MASTERS).for_each(|index| self.start(index));
+        self.pass(1..40).await;
     }
 
     pub fn set_ca(&mut self, ca: u64) {
