@@ -1,6 +1,9 @@
 //! The flags of `trireme install --restore`.
 
-#[derive(Debug, clap::Args)]
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::Args)]
+#[serde(rename_all = "camelCase", default)]
 pub struct RestoreArgs {
     /// Restore a lost cluster with its CA, Secrets and settings from a directory, a file, or `s3://bucket/prefix`.
     #[arg(long = "restore", value_name = "BACKUPS",

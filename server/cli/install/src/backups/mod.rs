@@ -4,4 +4,5 @@ pub mod flags;
 pub mod location;
 pub mod restore;
 mod saved_settings;
+mod unfinished;
 pub mod verdict;

@@ -16,15 +16,15 @@ use tempfile::TempDir;
 use trireme_pki::keyring::Keyring;
 use trireme_process::say;
 
+use super::flags::RestoreArgs;
 use super::location::{setting, stored_variables};
 use super::saved_settings;
+use super::unfinished::{UNFINISHED, UnfinishedRestore};
 use crate::args::Args;
 use crate::layout::{API_PORT, BACKUPS, ETC, Installation, PEER_PORT, SERVER_SETTINGS, STATE, TLS, USER};
 use crate::steps::{Steps, output, own_program};
 use crate::{master, units};
 
-/// Exists from a restore's first change until its cluster serves, and holds the new cluster's id.
-const UNFINISHED: &str = "/etc/trireme/.restoring";
 /// The beginning of the names of temporary directories.
 const STAGING_PREFIX: &str = ".trireme-restore-";
 /// Files that an installation writes itself, or that root acts on. They are never taken from a backup.
@@ -34,11 +34,12 @@ const OWN_FILES: [&str; 4] = ["installation.json", "kubeconfig", "node.yaml", "s
 pub struct StagedCluster {
     directory: TempDir,
     source: String,
+    flags: RestoreArgs,
 }
 
 /// Reads the backup, and adds its settings to the flags. `None` when there is nothing to put in place.
 pub fn stage(args: &mut Args) -> Result<Option<StagedCluster>> {
-    let unfinished = fs::read_to_string(UNFINISHED).ok();
+    let unfinished = UnfinishedRestore::read();
     if args.restore.source.is_none() && unfinished.is_none() {
         return Ok(None);
     }
@@ -47,7 +48,10 @@ pub fn stage(args: &mut Args) -> Result<Option<StagedCluster>> {
     let chosen_dir = PathBuf::from(setting(args, "data-dir").unwrap_or(STATE));
     let data_dir = earlier.as_ref().map_or(chosen_dir, Installation::data_dir);
     let cluster = Identity::read(&data_dir).ok().flatten().map(|identity| identity.cluster);
-    let is_placed = cluster.is_some() && cluster == unfinished;
+    let is_placed = match &unfinished {
+        Some(begun) => begun.is_continued_by(&args.restore)? && cluster.as_ref() == Some(&begun.cluster),
+        None => false,
+    };
     let is_configured = Path::new(SERVER_SETTINGS).exists();
     if is_placed && is_configured {
         say!("The backup is in place; continuing the installation.");
@@ -58,8 +62,9 @@ pub fn stage(args: &mut Args) -> Result<Option<StagedCluster>> {
         earlier.as_ref().is_none_or(|it| it.is_master),
         "this machine is a node: restore on a master or a new machine"
     );
+    let has_keys = is_configured || Path::new(TLS).join("ca.key").exists();
     ensure!(
-        !args.restore.replaces_keys() || !(is_configured || Path::new(TLS).join("ca.key").exists()),
+        !args.restore.replaces_keys() || unfinished.is_some() || !has_keys,
         "--new-ca and --drill need a machine without an installation, because this one would keep its CA"
     );
     // Only a master writes a log, so a state without one is what an interrupted restore has left.
@@ -77,7 +82,7 @@ pub fn stage(args: &mut Args) -> Result<Option<StagedCluster>> {
     let address = args.address.or(earlier.map(|it| it.address)).or_else(|| server_kubelet::default_address(&[]));
     let address = address.unwrap_or(Ipv4Addr::LOCALHOST.into());
     let member = format!("1={name},{},{}", SocketAddr::new(address, PEER_PORT), SocketAddr::new(address, API_PORT));
-    let staged = StagedCluster { directory: staging_directory(&data_dir)?, source };
+    let staged = StagedCluster { directory: staging_directory(&data_dir)?, source, flags: args.restore.clone() };
     staged.read_backup(args, &member)?;
     // An interrupted attempt has drawn another new key, which is as good.
     if !(args.restore.replaces_keys() && unfinished.is_some()) {
@@ -172,7 +177,7 @@ impl StagedCluster {
             return Ok(());
         }
         let identity = Identity::read(&self.path("data"))?.context("the restored data has no identity")?;
-        steps.write(Path::new(UNFINISHED), identity.cluster.as_bytes(), 0o600)?;
+        UnfinishedRestore { cluster: identity.cluster.clone(), flags: self.flags.clone() }.write(steps)?;
         steps.save(installation)?;
         master::add_user(steps)?;
         output(&["install", "--directory", "--mode=700", TLS, &data_dir])?;
@@ -208,6 +213,10 @@ impl StagedCluster {
         for (name, text) in &all {
             let path = format!("{ETC}/{name}");
             let is_named = all.iter().any(|(other, text)| other != name && text.contains(name));
+            // A stolen recovery key has the upgrade key. The installation creates another.
+            if self.flags.replaces_keys() && ["upgrade.key", "upgrade.pub"].contains(&name.as_str()) {
+                continue;
+            }
             if name == "upgrade.key" {
                 write_missing(steps, &path, text, 0o600)?;
             } else if name == "upgrade.pub" {

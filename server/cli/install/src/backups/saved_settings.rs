@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use api_json::Value;
@@ -20,6 +20,7 @@ const OF_MACHINE: [&str; 8] =
     ["data-dir", "leader-priority", "manifests", "member-list-dir", "node-labels", "peer", "replica", "root-dir"];
 /// Settings by which a cluster claims addresses and load balancers. A drill would take them from its source.
 const CLAIMED_ADDRESSES: [&str; 3] = ["cloud-provider", "load-balancer-pool", "virtual-address"];
+const PASSPHRASE: &str = "backup-passphrase-file";
 
 /// The part of `installation.json` that a restore uses.
 #[derive(Default, Deserialize)]
@@ -38,6 +39,11 @@ pub(super) fn apply(directory: &Path, address: IpAddr, args: &mut Args) -> Resul
         api_json::from_slice(&read("installation.json")).context("the backup's installation.json")?;
     let mut server = parse(&read("server.yaml")).context("the backup's server.yaml")?;
     if args.restore.drill {
+        let source = args.restore.source.as_deref().unwrap_or_default();
+        ensure!(
+            !resolve(source).starts_with(resolve(BACKUPS)),
+            "`trireme uninstall` would delete {source} with the drill: move or mount the backups outside {BACKUPS}"
+        );
         let of_source = server.remove("backup-to").unwrap_or_default().into_iter().filter(|it| it != BACKUPS);
         check_drill_location(
             setting(args, "backup-to").unwrap_or(BACKUPS),
@@ -45,6 +51,10 @@ pub(super) fn apply(directory: &Path, address: IpAddr, args: &mut Args) -> Resul
         )?;
         server.retain(|key, _| !CLAIMED_ADDRESSES.contains(&key.as_str()));
         saved.shared.virtual_address = None;
+    }
+    // Earlier backups have that file, so the stolen key would lead to the new one.
+    if args.restore.new_ca && server.remove(PASSPHRASE).is_some() && setting(args, PASSPHRASE).is_none() {
+        say!("warning: the old key reveals the passphrase, so the setting {PASSPHRASE} is not restored");
     }
     let ranges = |key: &str, shared: &Vec<String>| {
         let texts = server.get(key).unwrap_or(shared).iter().flat_map(|text| text.split(','));
@@ -81,7 +91,6 @@ pub(super) fn apply(directory: &Path, address: IpAddr, args: &mut Args) -> Resul
 
 /// Passes if a drill's backups go neither to a location of its source, nor below or beside a backup that it reads.
 fn check_drill_location(own: &str, of_source: impl IntoIterator<Item = String>) -> Result<()> {
-    let resolve = |location: &str| fs::canonicalize(location).unwrap_or_else(|_| location.into());
     for source in of_source {
         ensure!(
             !resolve(own).starts_with(resolve(&source)) && !resolve(&source).starts_with(resolve(own)),
@@ -90,6 +99,10 @@ fn check_drill_location(own: &str, of_source: impl IntoIterator<Item = String>) 
         );
     }
     Ok(())
+}
+
+fn resolve(location: &str) -> PathBuf {
+    fs::canonicalize(location).unwrap_or_else(|_| location.into())
 }
 
 fn add(given: &mut Vec<(String, String)>, saved: Settings) {
@@ -118,16 +131,18 @@ mod tests {
 
     use super::*;
 
+    fn apply_to(saved: &str, flags: &str) -> Result<Args> {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("server.yaml"), saved).unwrap();
+        let command = Args::augment_args(clap::Command::new("install")).no_binary_name(true);
+        let mut args = Args::from_arg_matches(&command.try_get_matches_from(flags.split(' ')).unwrap()).unwrap();
+        apply(directory.path(), [192, 0, 2, 1].into(), &mut args).map(|()| args)
+    }
+
     #[test]
     fn a_drill_takes_no_location_or_address_of_its_source() {
-        let directory = tempfile::tempdir().unwrap();
-        let saved = "{backup-to: 's3://b/p', virtual-address: 192.0.2.9, backup-keep: 9}";
-        fs::write(directory.path().join("server.yaml"), saved).unwrap();
-        let applied = |flags: &str| {
-            let command = Args::augment_args(clap::Command::new("install")).no_binary_name(true);
-            let mut args = Args::from_arg_matches(&command.try_get_matches_from(flags.split(' ')).unwrap()).unwrap();
-            apply(directory.path(), [192, 0, 2, 1].into(), &mut args).map(|()| args)
-        };
+        let applied =
+            |flags: &str| apply_to("{backup-to: 's3://b/p', virtual-address: 192.0.2.9, backup-keep: 9}", flags);
         let restore = applied("--restore=s3://b/p").unwrap();
         assert!(setting(&restore, "backup-to") == Some("s3://b/p") && restore.virtual_address.is_some());
         let drill = applied("--restore=s3://b/p --drill").unwrap();
@@ -135,5 +150,14 @@ mod tests {
         assert_eq!(drill.virtual_address, None);
         assert!(applied("--restore=copy --drill --server-setting=backup-to=s3://b/p/").is_err());
         assert!(applied(&format!("--restore={BACKUPS}/a.backup --drill")).is_err());
+        assert!(applied(&format!("--restore={BACKUPS} --drill --server-setting=backup-to=/other")).is_err());
+    }
+
+    #[test]
+    fn new_keys_are_not_saved_under_the_old_passphrase() {
+        for (flags, expected) in [("--restore=b", Some("old")), ("--restore=b --new-ca", None)] {
+            let args = apply_to("backup-passphrase-file: old", flags).unwrap();
+            assert_eq!(setting(&args, PASSPHRASE), expected);
+        }
     }
 }
