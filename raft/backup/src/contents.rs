@@ -1,18 +1,34 @@
 //! The contents of a backup in any format, and raising their revisions for a restore.
 
-use raft_state::object_history::HistoryDelta;
 use raft_state::{Lease, Lineage, Revision, RevisionKey, Revocation, Scalars, VersionRecord};
 
-use crate::{Error, history};
+use crate::{Error, SpooledHistory};
 
 /// The highest revision: JavaScript and similar JSON readers hold no higher integer exactly.
 const REVISION_MAX: Revision = (1 << 53) - 1;
 
+/// Up to this many versions, which take a few MiB, their vector grows by doubling.
+const FEW_VERSIONS: usize = 1 << 15;
+/// The room that it gets then: more keys than a store of 10 GiB can have.
+const RESERVED_VERSIONS: usize = 1 << 26;
+
 /// A live version of a key.
 pub type Version = (RevisionKey, VersionRecord);
 
+/// Appends to a vector whose final length is unknown.
+///
+/// With small keys the vector is as large as the store, and each doubling would hold a second copy. Reserved addresses take no memory
+/// until they are written.
+pub(crate) fn push_version(versions: &mut Vec<Version>, version: Version) {
+    if versions.len() == FEW_VERSIONS {
+        // An error: the address space is limited, and the vector goes on doubling.
+        let _ = versions.try_reserve_exact(RESERVED_VERSIONS);
+    }
+    versions.push(version);
+}
+
 /// The live part of a store at one revision.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub struct Contents {
     /// The scalars, without the hash, which follows from the rest.
     pub scalars: Scalars,
@@ -24,8 +40,8 @@ pub struct Contents {
     pub revocations: Vec<Revocation>,
     /// The lineage of the cluster that it was taken from, if that had one.
     pub lineage: Option<Lineage>,
-    /// The history of objects, when the backup has it.
-    pub history: HistoryDelta,
+    /// The history of objects, when the backup has it and it was [asked for](crate::Reader::with_history).
+    pub history: Option<SpooledHistory>,
 }
 
 /// What the reader of a backup keeps in memory.
@@ -33,7 +49,7 @@ pub struct Contents {
 pub enum Keep {
     /// The whole [`Contents`].
     All,
-    /// All but versions and history, which may not fit beside a master.
+    /// All but versions, which may not fit beside a master.
     Metadata,
 }
 
@@ -64,7 +80,9 @@ impl Contents {
             at.revision += added;
             record.create_revision += added;
         }
-        history::bump_revisions(&mut self.history, added);
+        if let Some(history) = &mut self.history {
+            history.added += added;
+        }
         Ok(())
     }
 
@@ -77,7 +95,8 @@ impl Contents {
 
     /// Sorts versions and leases into the order of a store.
     pub(crate) fn sort(&mut self) {
-        self.versions.sort_by_key(|(at, _)| *at);
+        // A stable sort would take a buffer as large as half of them.
+        self.versions.sort_unstable_by_key(|(at, _)| *at);
         self.leases.sort_by_key(|(id, _)| *id);
     }
 }

@@ -1,6 +1,7 @@
 //! Errors of reading a backup.
 
 use std::io;
+use std::path::PathBuf;
 
 /// The reason why a backup cannot be read or restored.
 #[derive(Debug, thiserror::Error)]
@@ -9,6 +10,14 @@ pub enum Error {
     /// The file cannot be read.
     #[error("reading the backup: {0}")]
     Io(#[from] io::Error),
+    /// The scratch file cannot be written. The backup may be sound.
+    #[error("writing the history of objects to a temporary file in {}: {cause}", .directory.display())]
+    Scratch {
+        /// The directory of the scratch file.
+        directory: PathBuf,
+        /// The error of its disk.
+        cause: io::Error,
+    },
     /// The file is no backup.
     #[error("this is neither a Trireme backup nor an etcd snapshot")]
     NotABackup,

@@ -9,8 +9,8 @@ use raft_state::object_history::{
 };
 use raft_state::{Revision, RevisionKey, Snapshot};
 
-use crate::Error;
 use crate::messages::{stored_message, version};
+use crate::{Error, frame};
 
 /// A frame of the history.
 pub(crate) enum HistoryFrame {
@@ -81,8 +81,12 @@ fn change_message((change, replaced): (Change, Replaced)) -> pb::Change {
     }
 }
 
-/// The change in a message of the frame at an offset. Its revision is `newest` at most.
-pub(crate) fn change(at: u64, newest: Revision, message: pb::Change) -> Result<(Change, Replaced), Error> {
+/// The changes in the frame at an offset. Their revisions are `newest` at most.
+pub(crate) fn changes(at: u64, newest: Revision, frame: &[u8]) -> Result<Vec<(Change, Replaced)>, Error> {
+    frame::message::<pb::Changes>(at, frame)?.changes.into_iter().map(|message| change(at, newest, message)).collect()
+}
+
+fn change(at: u64, newest: Revision, message: pb::Change) -> Result<(Change, Replaced), Error> {
     let pb::Change {
         revision,
         time_ms,
@@ -114,22 +118,22 @@ pub(crate) fn change(at: u64, newest: Revision, message: pb::Change) -> Result<(
     Ok((Change { revision, time_ms, bytes_before, key, operation, user, client, previous }, replaced))
 }
 
-/// The history of a backup at a revision, from its changes and what they cover.
-pub(crate) fn covered(mut changes: Vec<(Change, Replaced)>, message: pb::Coverage, revision: Revision) -> HistoryDelta {
+/// What the history of a backup at a revision covers, with all revisions raised by `added`.
+pub(crate) fn coverage(message: pb::Coverage, revision: Revision, added: Revision) -> HistoryDelta {
     let pb::Coverage { floor, floor_time_ms, excluded, resumed, time_ms, bytes } = message;
-    let floor = floor.min(revision);
-    changes.retain(|(change, _)| change.revision > floor);
+    let floor = floor.min(revision) + added;
     let excluded = excluded.into_iter().map(Bytes::from).collect();
-    let mut resumed: Vec<_> = resumed.into_iter().map(|(prefix, at)| (Bytes::from(prefix), at.min(revision))).collect();
+    let mut resumed: Vec<_> =
+        resumed.into_iter().map(|(prefix, at)| (Bytes::from(prefix), at.min(revision) + added)).collect();
     resumed.sort();
     let coverage = Coverage { is_on: true, floor, floor_time_ms, has_gap: false, excluded, resumed };
-    let progress = Progress { revision, time_ms, bytes };
-    HistoryDelta { changes, coverage: Some(coverage), progress: Some(progress), ..HistoryDelta::default() }
+    let progress = Progress { revision: revision + added, time_ms, bytes };
+    HistoryDelta { coverage: Some(coverage), progress: Some(progress), ..HistoryDelta::default() }
 }
 
-/// Raises all revisions of a history, none of which is above that of its backup.
-pub(crate) fn bump_revisions(history: &mut HistoryDelta, added: Revision) {
-    for (change, replaced) in &mut history.changes {
+/// Raises all revisions of changes, none of which is above that of their backup.
+pub(crate) fn bump_revisions(changes: &mut [(Change, Replaced)], added: Revision) {
+    for (change, replaced) in changes {
         change.revision += added;
         if let Some(at) = &mut change.previous {
             at.revision += added;
@@ -137,10 +141,5 @@ pub(crate) fn bump_revisions(history: &mut HistoryDelta, added: Revision) {
         if let Replaced::Whole(record) = replaced {
             record.create_revision += added;
         }
-    }
-    if let (Some(coverage), Some(progress)) = (&mut history.coverage, &mut history.progress) {
-        coverage.floor += added;
-        coverage.resumed.iter_mut().for_each(|(_, revision)| *revision += added);
-        progress.revision += added;
     }
 }

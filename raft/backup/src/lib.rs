@@ -15,6 +15,7 @@ mod error;
 pub mod etcd;
 mod frame;
 mod history;
+mod history_spool;
 mod messages;
 mod read;
 mod replay;
@@ -24,6 +25,7 @@ mod write;
 
 pub use contents::{Contents, Keep, RevisionBump, Version};
 pub use error::Error;
+pub use history_spool::SpooledHistory;
 pub use read::{BackupSummary, Reader, is_backup, revocations};
 pub use replay::Replay;
 pub use segment::{Segment, SegmentEnd, SegmentWriter};

@@ -1,16 +1,18 @@
 //! Reading and verifying backups in Trireme's format.
 
 use std::io::Read;
+use std::path::PathBuf;
 
 use api_proto::backup as pb;
 use bytes::Bytes;
-use raft_state::object_history::{Change, Replaced};
 use raft_state::{Lease, Lineage, Revocation, RevocationKind, Scalars, VersionRecord};
 use ring::digest::{self, SHA256};
 
+use crate::contents::push_version;
 use crate::frame::{self, FrameKind, MAGIC};
+use crate::history_spool::HistorySpool;
 use crate::messages::{HeaderExtension, version};
-use crate::{Contents, Error, Keep, Version, history};
+use crate::{Contents, Error, Keep, SpooledHistory, Version, history};
 
 /// Whether a file begins like a backup in Trireme's format, of any version.
 pub fn is_backup(first: &[u8]) -> bool {
@@ -32,8 +34,7 @@ pub struct BackupSummary {
 enum BackupItem {
     Lease(i64, Lease),
     Version(Version),
-    Change(Box<(Change, Replaced)>),
-    Coverage(pb::Coverage),
+    History(SpooledHistory),
 }
 
 /// Reads a backup as a stream.
@@ -43,6 +44,7 @@ pub struct Reader<R> {
     digest: digest::Context,
     header: pb::Header,
     extension: HeaderExtension,
+    spool: Option<HistorySpool>,
 }
 
 impl<R: Read> Reader<R> {
@@ -67,6 +69,7 @@ impl<R: Read> Reader<R> {
             digest,
             header: pb::Header::default(),
             extension: HeaderExtension::default(),
+            spool: None,
         };
         let (at, kind, body) = reader.frame()?;
         if kind != FrameKind::Header {
@@ -76,6 +79,12 @@ impl<R: Read> Reader<R> {
         reader.header = frame::message(at, &body)?;
         reader.extension = frame::message(at, &body)?;
         Ok(reader)
+    }
+
+    /// Keeps the history of objects in a scratch file in this directory. Without one, the history is verified and dropped.
+    #[must_use]
+    pub fn with_history(self, scratch_dir: Option<PathBuf>) -> Self {
+        Self { spool: scratch_dir.map(HistorySpool::new), ..self }
     }
 
     /// The header.
@@ -114,18 +123,15 @@ impl<R: Read> Reader<R> {
             lineage: self.lineage(),
             ..Contents::default()
         };
-        let mut changes = Vec::new();
         self.walk(|part| match part {
             BackupItem::Lease(id, lease) => contents.leases.push((id, lease)),
             BackupItem::Version(version) => {
                 visit(&version.1);
                 if keep == Keep::All {
-                    contents.versions.push(version);
+                    push_version(&mut contents.versions, version);
                 }
             }
-            BackupItem::Change(_) | BackupItem::Coverage(_) if keep == Keep::Metadata => {}
-            BackupItem::Change(change) => changes.push(*change),
-            BackupItem::Coverage(of) => contents.history = history::covered(std::mem::take(&mut changes), of, revision),
+            BackupItem::History(history) => contents.history = Some(history),
         })?;
         contents.sort();
         Ok(contents)
@@ -140,7 +146,7 @@ impl<R: Read> Reader<R> {
         self.walk(|part| match part {
             BackupItem::Lease(..) => checked.leases += 1,
             BackupItem::Version(_) => checked.entries += 1,
-            BackupItem::Change(_) | BackupItem::Coverage(_) => {}
+            BackupItem::History(_) => {}
         })?;
         checked.bytes = self.offset;
         Ok(checked)
@@ -168,11 +174,17 @@ impl<R: Read> Reader<R> {
                     }
                 }
                 FrameKind::Changes => {
-                    for change in frame::message::<pb::Changes>(at, &body)?.changes {
-                        take(BackupItem::Change(Box::new(history::change(at, self.header.revision, change)?)));
+                    history::changes(at, self.header.revision, &body)?;
+                    if let Some(spool) = &mut self.spool {
+                        spool.push(frame::body(&body))?;
                     }
                 }
-                FrameKind::Coverage => take(BackupItem::Coverage(frame::message(at, &body)?)),
+                FrameKind::Coverage => {
+                    let coverage = frame::message(at, &body)?;
+                    if let Some(spool) = self.spool.take() {
+                        take(BackupItem::History(spool.finish(coverage, self.header.revision)));
+                    }
+                }
                 FrameKind::End => return self.check_end(at, &frame::message(at, &body)?, entries, leases),
             }
             self.digest.update(&body);

@@ -2,12 +2,12 @@
 //!
 //! Segments may overlap each other and the backup, as they do after a failover. Each revision is applied once, and whole.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft_state::object_history::HistoryDelta;
 use raft_state::{Lease, Lineage, Revision};
 
+use crate::contents::push_version;
 use crate::messages::version;
 use crate::read::revocations;
 use crate::segment::Record;
@@ -18,9 +18,10 @@ const SHORT_LEASE: Lease = Lease { ttl_s: 5, grant: 0 };
 
 /// The state of a replay.
 pub struct Replay {
-    /// Without versions, which are in `live`.
+    /// Its versions are changed in place, and are in no order.
     contents: Contents,
-    live: HashMap<Bytes, Version>,
+    /// The position of each key in those versions.
+    positions: BTreeMap<Bytes, usize>,
     /// The leases of a segment that ends after the restore point.
     later_leases: BTreeMap<i64, Lease>,
     /// The restore point: the last revision to apply.
@@ -31,9 +32,11 @@ pub struct Replay {
 impl Replay {
     /// Begins with a full backup and its time, and ends at `last`. Segments have no history of objects, so that is dropped.
     pub fn new(mut contents: Contents, time_us: i64, last: Revision) -> Self {
-        contents.history = HistoryDelta::default();
-        let live = std::mem::take(&mut contents.versions).into_iter().map(|it| (it.1.key.clone(), it)).collect();
-        Self { contents, live, later_leases: BTreeMap::new(), last, time_us }
+        contents.history = None;
+        let mut positions = BTreeMap::new();
+        // Unlike `collect`, this needs no second copy for sorting.
+        positions.extend(contents.versions.iter().map(|(_, record)| record.key.clone()).zip(0..));
+        Self { contents, positions, later_leases: BTreeMap::new(), last, time_us }
     }
 
     /// The revision that it has reached.
@@ -49,31 +52,27 @@ impl Replay {
     /// Applies the changes of a segment that are new, and not after the restore point.
     ///
     /// # Errors
-    /// When the segment does not continue the replay, or has an invalid record. Nothing of it is applied then.
-    pub fn apply(&mut self, Segment { records, trailer }: Segment) -> Result<(), Error> {
+    /// When the segment does not continue the replay, or has an invalid record. The replay must be discarded then.
+    pub fn apply(&mut self, segment: Segment) -> Result<(), Error> {
         let start = self.revision();
-        let header = trailer.header;
+        let trailer = &segment.trailer;
+        let header = &trailer.header;
         if trailer.after > start {
             return Err(Error::damaged(0, format!("it continues revision {}, not {start}", trailer.after)));
         }
         if header.revision < start {
             return Ok(());
         }
-        let revocations = revocations(&header)?;
-        let mut changes = Vec::new();
-        for Record { entry, time_us } in records.into_iter().filter(|it| it.entry.mod_revision > start) {
+        let revocations = revocations(header)?;
+        for Record { entry, time_us } in segment.records().filter(|it| it.entry.mod_revision > start) {
             if entry.mod_revision > self.last {
                 break;
             }
-            let key = entry.key.clone();
-            let written = entry.payload.is_some().then(|| version(0, header.revision, entry)).transpose()?;
-            changes.push((key, written, time_us));
-        }
-        for (key, written, time_us) in changes {
-            match written {
-                Some(version) => self.live.insert(key, version),
-                None => self.live.remove(&key),
-            };
+            if entry.payload.is_some() {
+                self.put(version(0, header.revision, entry)?);
+            } else {
+                self.delete(&entry.key);
+            }
             self.time_us = time_us;
         }
         let scalars = &mut self.contents.scalars;
@@ -91,7 +90,7 @@ impl Replay {
         if is_whole {
             self.time_us = trailer.time_us;
         }
-        if let Some(message) = trailer.leases {
+        if let Some(message) = segment.trailer.leases {
             let leases = message.leases.iter().map(|it| (it.id, Lease { ttl_s: it.ttl_s, grant: it.grant }));
             if is_whole {
                 self.contents.leases = leases.collect();
@@ -102,15 +101,34 @@ impl Replay {
         Ok(())
     }
 
+    fn put(&mut self, (at, mut record): Version) {
+        let versions = &mut self.contents.versions;
+        if let Some((key, position)) = self.positions.get_key_value(&record.key) {
+            // The index and the version share one copy of the key.
+            record.key = key.clone();
+            versions[*position] = (at, record);
+        } else {
+            self.positions.insert(record.key.clone(), versions.len());
+            push_version(versions, (at, record));
+        }
+    }
+
+    fn delete(&mut self, key: &[u8]) {
+        let Some(position) = self.positions.remove(key) else { return };
+        self.contents.versions.swap_remove(position);
+        if let Some((_, moved)) = self.contents.versions.get(position) {
+            self.positions.insert(moved.key.clone(), position);
+        }
+    }
+
     /// The contents at the revision that it has reached.
     pub fn finish(self) -> Contents {
-        let Self { mut contents, live, later_leases, .. } = self;
+        let Self { mut contents, later_leases, .. } = self;
         let mut leases: BTreeMap<i64, Lease> = contents.leases.drain(..).collect();
-        for id in live.values().map(|(_, record)| record.lease).filter(|id| *id != 0) {
+        for id in contents.versions.iter().map(|(_, record)| record.lease).filter(|id| *id != 0) {
             leases.entry(id).or_insert_with(|| later_leases.get(&id).copied().unwrap_or(SHORT_LEASE));
         }
         contents.leases.extend(leases);
-        contents.versions.extend(live.into_values());
         contents.sort();
         contents
     }

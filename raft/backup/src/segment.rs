@@ -134,7 +134,8 @@ impl SegmentWriter {
 
 /// A segment whose checksums are right.
 pub struct Segment {
-    pub(crate) records: Vec<Record>,
+    /// The frames of records, still compressed: decoded, they can take a hundred times as much.
+    frames: Vec<Vec<u8>>,
     pub(crate) trailer: Trailer,
 }
 
@@ -150,20 +151,26 @@ impl Segment {
             return Err(Error::damaged(0, "it is not a segment of format version 1"));
         }
         let mut offset = MAGIC.len() as u64;
-        let mut records = Vec::new();
+        let mut frames = Vec::new();
         loop {
             let (kind, bytes) = frame::read(&mut file, offset)?;
             if kind == FrameKind::End {
-                return Ok(Self { records, trailer: frame::message(offset, &bytes)? });
+                return Ok(Self { frames, trailer: frame::message(offset, &bytes)? });
             }
-            records.extend(decompress(frame::body(&bytes)).ok_or_else(|| Error::damaged(offset, "invalid records"))?);
+            decompress(frame::body(&bytes)).ok_or_else(|| Error::damaged(offset, "invalid records"))?;
             offset += bytes.len() as u64;
+            frames.push(bytes);
         }
+    }
+
+    /// Decodes one frame at a time.
+    pub(crate) fn records(&self) -> impl Iterator<Item = Record> {
+        self.frames.iter().flat_map(|bytes| decompress(frame::body(bytes)).expect("it was decoded when it was read"))
     }
 
     /// The revision that the store had at a time within this segment, in microseconds since 1970.
     pub fn revision_at(&self, time_us: i64) -> Revision {
-        let later = self.records.iter().find(|record| record.time_us > time_us);
+        let later = self.records().find(|record| record.time_us > time_us);
         later.map_or(self.trailer.header.revision, |record| record.entry.mod_revision.saturating_sub(1))
     }
 

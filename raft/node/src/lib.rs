@@ -76,7 +76,7 @@ pub use feature_level::{FEATURE_LEVEL, Feature, FeatureLevels};
 pub use members::admin::{AdminError, ClusterStatus, MemberStatus};
 pub use members::recover::{REVISION_BUMP, Survivor, inspect, recover};
 pub use members::removal::RejoinRefusal;
-pub use members::restore::{RestoreError, RestoredState, restore};
+pub use members::restore::{RestoreError, RestoredState, restore, restore_with_history};
 pub use metrics::{Histogram, Metrics};
 pub use node::{Node, StateHash};
 pub use peer::headers::PROTOCOL_VERSION;

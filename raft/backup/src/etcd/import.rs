@@ -8,6 +8,7 @@ use raft_state::{Lease, Payload, RevisionKey, Scalars, VersionRecord};
 
 use super::{LiveKeys, ReadAt, StoredLease, bucket, users};
 use crate::bbolt::read::{Database, is_database};
+use crate::contents::push_version;
 use crate::{Contents, Error, Keep};
 
 /// Whether a file begins like an etcd snapshot.
@@ -42,7 +43,7 @@ pub fn scan(
     let mut add = |at, record| {
         visit(&record);
         if keep == Keep::All {
-            versions.push((at, record));
+            push_version(&mut versions, (at, record));
         }
     };
     keys.for_each(|at, value| {

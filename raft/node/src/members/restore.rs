@@ -17,9 +17,6 @@ use raft_state::{
 use crate::state::applied::encode_applied;
 use crate::types::{Address, Membership, StoredMembership, log_id};
 
-/// How many changes of the history are written at a time. Each may hold a large object.
-const BATCH_CHANGES: usize = 16;
-
 /// Versions are written in batches of this size, a fraction of a memtable.
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -36,8 +33,6 @@ pub struct RestoredState {
     pub revocations: Vec<Revocation>,
     /// The lineage of the cluster that the state is from.
     pub parent: Option<Lineage>,
-    /// The history of objects, with every replaced version; empty for a cluster that begins its own.
-    pub history: HistoryDelta,
 }
 
 /// Why no folder was made. Existing data are never touched.
@@ -77,6 +72,23 @@ pub fn restore(
     keyring: Arc<dyn Keyring>,
     restored: &RestoredState,
 ) -> Result<(), RestoreError> {
+    restore_with_history(folder, members, keyring, restored, |_| Ok(()))
+}
+
+/// Writes one batch of the history of objects.
+type WriteHistory<'a> = &'a dyn Fn(HistoryDelta) -> io::Result<()>;
+
+/// Like [`restore`], with a history of objects. It may not fit in memory, so `history` writes it in batches.
+///
+/// # Errors
+/// Those of [`restore`], and of `history`. Then there is no folder.
+pub fn restore_with_history(
+    folder: &Path,
+    members: &[Member],
+    keyring: Arc<dyn Keyring>,
+    restored: &RestoredState,
+    history: impl FnOnce(WriteHistory<'_>) -> io::Result<()>,
+) -> Result<(), RestoreError> {
     let disk = |source| RestoreError::Disk { path: folder.to_owned(), source };
     if folder.exists() {
         return Err(RestoreError::Exists(folder.to_owned()));
@@ -92,7 +104,7 @@ pub fn restore(
     fs::create_dir_all(&partial).map_err(disk)?;
     // Its cluster and its member are set at the first start.
     let identity = Identity { cluster: String::new(), member: 0, birth };
-    let written = write(&partial, membership, keyring, restored, hash)
+    let written = write(&partial, membership, keyring, restored, hash, history)
         .and_then(|()| identity.write(&partial).map_err(|error| disk(error.into())))
         .and_then(|()| fs::rename(&partial, folder).and_then(|()| sync_parent(folder)).map_err(disk));
     if written.is_err() {
@@ -126,6 +138,7 @@ fn write(
     keyring: Arc<dyn Keyring>,
     restored: &RestoredState,
     hash: u128,
+    history: impl FnOnce(WriteHistory<'_>) -> io::Result<()>,
 ) -> Result<(), RestoreError> {
     let disk = |error: raft_log::Error| RestoreError::Disk { path: root.to_owned(), source: error.into() };
     let first = log_id(0, 0, 0);
@@ -146,18 +159,14 @@ fn write(
         }
     }
     storage.write(&batch, &applied).map_err(disk)?;
-    for changes in restored.history.changes.chunks(BATCH_CHANGES) {
-        let history = HistoryDelta::restored(changes);
-        storage.write(&StateDelta { history, scalars, ..StateDelta::default() }, &applied).map_err(disk)?;
-    }
-    let (coverage, progress) = (restored.history.coverage.clone(), restored.history.progress);
-    let history = HistoryDelta { coverage, progress, ..HistoryDelta::default() };
+    history(&|history| Ok(storage.write(&StateDelta { history, scalars, ..StateDelta::default() }, &applied)?))
+        .map_err(|source| RestoreError::Disk { path: root.to_owned(), source })?;
     let leases = restored.leases.iter().map(|(id, lease)| (*id, Some(*lease))).collect();
     let parent = restored.parent.clone().map(|lineage| LineageRecord { lineage, drawn_by: None }.change());
     let revocations = restored.revocations.iter().map(Revocation::change);
     let cluster_metadata = last_id.into_iter().chain(parent).chain(revocations).collect();
     storage
-        .write(&StateDelta { leases, cluster_metadata, history, scalars, ..StateDelta::default() }, &applied)
+        .write(&StateDelta { leases, cluster_metadata, scalars, ..StateDelta::default() }, &applied)
         .map_err(disk)?;
     storage.flush().map_err(disk)
 }

@@ -41,7 +41,7 @@ impl Read for ChunkReader {
 pub(crate) async fn download<T: Send + 'static>(
     target: &BackupTarget,
     name: &str,
-    parse: fn(&mut dyn Read) -> Result<T, raft_backup::Error>,
+    parse: impl FnOnce(&mut dyn Read) -> Result<T, raft_backup::Error> + Send + 'static,
 ) -> Result<T> {
     let chunks = target.get(name).await?;
     tokio::task::spawn_blocking(move || parse(&mut ChunkReader::new(chunks))).await?.with_context(|| name.to_owned())

@@ -34,7 +34,8 @@ pub(super) async fn run(args: &Args, output: Output) -> Result<()> {
     let file = args.file.clone();
     let summary = blocking(move || {
         let partial = PathBuf::from(format!("{}.partial", file.display()));
-        let written = write(&partial, ChunkReader::new(chunks)).and_then(|()| file::read(&partial, Keep::Metadata));
+        let written =
+            write(&partial, ChunkReader::new(chunks)).and_then(|()| file::read(&partial, Keep::Metadata, None));
         let written = written.and_then(|backup| {
             fs::rename(&partial, &file).with_context(|| format!("writing {}", file.display()))?;
             Ok(backup.summary)

@@ -81,22 +81,22 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T>
     tokio::task::spawn_blocking(work).await.context("the operation was interrupted")?
 }
 
-/// Reads and checks a backup: a file, or an object in a store.
-pub(super) async fn open(name: &str, s3: &S3Args, keep: Keep) -> Result<CheckedBackup> {
+/// Reads and checks a backup: a file, or an object in a store. Its history is kept only with a `scratch_dir`.
+pub(super) async fn open(name: &str, s3: &S3Args, keep: Keep, scratch_dir: Option<PathBuf>) -> Result<CheckedBackup> {
     if !location::is_remote(name) {
         let path = PathBuf::from(name);
-        return blocking(move || read(&path, keep)).await;
+        return blocking(move || read(&path, keep, scratch_dir)).await;
     }
     let (location, object) = location::object(name).map_err(anyhow::Error::msg)?;
     let chunks = BackupTarget::open(&location, s3)?.get(&object).await?;
     // Masters store none in etcd's format.
-    blocking(move || trireme(BufReader::with_capacity(1 << 20, ChunkReader::new(chunks)), keep))
+    blocking(move || trireme(BufReader::with_capacity(1 << 20, ChunkReader::new(chunks)), keep, scratch_dir))
         .await
         .with_context(|| name.to_owned())
 }
 
 /// Reads and checks a backup file.
-pub(super) fn read(path: &Path, keep: Keep) -> Result<CheckedBackup> {
+pub(super) fn read(path: &Path, keep: Keep, scratch_dir: Option<PathBuf>) -> Result<CheckedBackup> {
     let name = || format!("{}", path.display());
     let mut file = File::open(path)
         .with_context(|| format!("opening {} (`trireme snapshot list` shows the available backups)", path.display()))?;
@@ -117,12 +117,12 @@ pub(super) fn read(path: &Path, keep: Keep) -> Result<CheckedBackup> {
     if !raft_backup::is_backup(&first) {
         return Err(Error::NotABackup).with_context(name);
     }
-    trireme(BufReader::with_capacity(1 << 20, file), keep).with_context(name)
+    trireme(BufReader::with_capacity(1 << 20, file), keep, scratch_dir).with_context(name)
 }
 
-fn trireme(file: impl Read, keep: Keep) -> Result<CheckedBackup> {
+fn trireme(file: impl Read, keep: Keep, scratch_dir: Option<PathBuf>) -> Result<CheckedBackup> {
     let mut counted = CountingReader { file, bytes: 0 };
-    let reader = Reader::new(&mut counted)?;
+    let reader = Reader::new(&mut counted)?.with_history(scratch_dir);
     let header = reader.header().clone();
     let files = reader.files().clone();
     let mut counts = BackupSummary::default();

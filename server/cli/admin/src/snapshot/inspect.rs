@@ -22,7 +22,7 @@ pub(super) struct Args {
 /// # Errors
 /// When it is damaged, with the place.
 pub(super) async fn run(args: &Args, output: Output) -> Result<()> {
-    let summary = file::open(&args.file, &args.s3, Keep::Metadata).await?.summary;
+    let summary = file::open(&args.file, &args.s3, Keep::Metadata, None).await?.summary;
     if !output.value(&api_json::to_value(&summary)?) {
         print(&summary);
     }

@@ -9,7 +9,6 @@ use api_kinds::registry::KINDS;
 use api_types::View;
 use api_types::core::ConfigMap;
 use raft_backup::Contents;
-use raft_state::object_history::HistoryDelta;
 use raft_state::{Keyring as _, Payload, VersionRecord};
 use trireme_backup::recovery::{ClusterFiles, INSTALLATION, SECRETS_KEY};
 use trireme_backup::restore::RecoveredState;
@@ -219,7 +218,7 @@ impl Keys {
         for (_, record) in &mut state.contents.versions {
             state.warnings.extend(lost.detach(record, self.keyring.as_ref())?);
         }
-        state.contents.history = HistoryDelta::default();
+        state.contents.history = None;
         Ok(())
     }
 

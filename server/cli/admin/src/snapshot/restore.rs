@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use api_json::json;
-use raft_backup::{Contents, RevisionBump};
+use raft_backup::{Contents, RevisionBump, SpooledHistory};
 use raft_node::{Identity, RestoredState};
 use raft_state::store::Member;
 use trireme_backup::restore::RecoveredState;
@@ -18,6 +18,15 @@ use super::file::blocking;
 use super::keys::{KeyArgs, Keys};
 use super::source::Source;
 use crate::output::Output;
+
+/// The store's buffers are sized as on the smallest master, so that a restore fits on any.
+const SMALLEST_MASTER_BYTES: u64 = 256 << 20;
+
+/// What each data folder begins with.
+struct Seed {
+    state: RestoredState,
+    history: Option<SpooledHistory>,
+}
 
 /// `trireme snapshot restore`
 #[derive(Debug, clap::Args)]
@@ -59,8 +68,13 @@ pub(super) async fn run(args: Args, output: Output) -> Result<()> {
         let is_new = path.symlink_metadata().is_err() && path.file_name().is_some();
         ensure!(is_new, "{} exists: a restore never overwrites anything; name a new directory", path.display());
     }
+    raft_node::set_memory_limit(SMALLEST_MASTER_BYTES);
+    // The system's temporary directory may be in memory, or read-only.
+    let scratch_dir = target.ancestors().find(|it| it.is_dir()).unwrap_or(Path::new("."));
+
     let mut keys = args.keys.read()?;
-    let mut state = args.source.read(keys.keyring.as_ref(), args.members.len() <= args.data_dir.len()).await?;
+    let mut state =
+        args.source.read(keys.keyring.as_ref(), args.members.len() <= args.data_dir.len(), scratch_dir).await?;
     blocking(move || {
         args.keys.unlock(&mut keys, &mut state)?;
         restore(&args, &target, keys, state, output)
@@ -86,13 +100,13 @@ fn restore(args: &Args, target: &Path, keys: Keys, state: RecoveredState, output
     let undone = highest_revision.saturating_sub(from_revision);
     contents.bump_revisions(RevisionBump(args.raise_revisions_by.saturating_add(undone)))?;
     let Contents { scalars, versions, leases, revocations, lineage, history } = contents;
-    let seed = RestoredState { scalars, versions, leases, revocations, parent: lineage, history };
+    let mut seed = Seed { state: RestoredState { scalars, versions, leases, revocations, parent: lineage }, history };
     match &args.dir {
-        Some(dir) => restore_local(args, dir, keys.keyring, &seed)?,
-        None => restore_masters(args, keys, &seed)?,
+        Some(dir) => restore_local(args, dir, keys.keyring, &mut seed)?,
+        None => restore_masters(args, keys, &mut seed)?,
     }
-    let keys = seed.versions.len() as u64;
-    let leases = seed.leases.len() as u64;
+    let keys = seed.state.versions.len() as u64;
+    let leases = seed.state.leases.len() as u64;
     let revision = scalars.revision;
     let restored = json!({
         "folder": target.display().to_string(), "keys": keys, "leases": leases, "revision": revision,
@@ -129,7 +143,7 @@ fn two_ways(file: &str) -> String {
 }
 
 /// Restores every master of a local cluster.
-fn restore_local(args: &Args, dir: &Path, keyring: Option<Keyring>, seed: &RestoredState) -> Result<()> {
+fn restore_local(args: &Args, dir: &Path, keyring: Option<Keyring>, seed: &mut Seed) -> Result<()> {
     let made = || {
         let layout = Layout::open_or_create(dir, args.masters, args.nodes, args.base_port, None)?;
         let keyring = Arc::new(keyring.map_or_else(Keyring::generate, Ok)?);
@@ -146,7 +160,7 @@ fn restore_local(args: &Args, dir: &Path, keyring: Option<Keyring>, seed: &Resto
 }
 
 /// Restores the masters of `--data-dir`.
-fn restore_masters(args: &Args, keys: Keys, seed: &RestoredState) -> Result<()> {
+fn restore_masters(args: &Args, keys: Keys, seed: &mut Seed) -> Result<()> {
     let members: Vec<Member> = args.members.iter().map(|member| member.0.clone()).collect();
     let keyring = Arc::new(args.keys.write(keys)?);
     for directory in &args.data_dir {
@@ -158,9 +172,11 @@ fn restore_masters(args: &Args, keys: Keys, seed: &RestoredState) -> Result<()> 
     Ok(())
 }
 
-fn write_data_folder(folder: &Path, members: &[Member], keyring: Arc<Keyring>, seed: &RestoredState) -> Result<()> {
+fn write_data_folder(folder: &Path, members: &[Member], keyring: Arc<Keyring>, seed: &mut Seed) -> Result<()> {
     if let Some(parent) = folder.parent() {
         std::fs::create_dir_all(parent).with_context(|| format!("creating {}", parent.display()))?;
     }
-    Ok(raft_node::restore(folder, members, keyring, seed)?)
+    Ok(raft_node::restore_with_history(folder, members, keyring, &seed.state, |write| {
+        seed.history.as_mut().map_or(Ok(()), |history| history.for_each_batch(write))
+    })?)
 }

@@ -79,7 +79,7 @@ pub(super) async fn run(args: Args, output: Output) -> Result<()> {
         }
     };
     let checked = partial.clone();
-    let summary = tokio::task::spawn_blocking(move || file::read(&checked, Keep::Metadata)).await?;
+    let summary = tokio::task::spawn_blocking(move || file::read(&checked, Keep::Metadata, None)).await?;
     let summary = summary.with_context(|| format!("checking {}", partial.display()))?.summary;
     fs::rename(&partial, &args.file).with_context(|| format!("writing {}", args.file.display()))?;
     let folder = args.file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));

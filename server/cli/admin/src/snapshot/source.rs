@@ -31,14 +31,19 @@ pub(super) struct Source {
 
 impl Source {
     /// Unless the restore `has_all_masters`, a single backup must give the same state on each machine, whatever lies beside it.
-    pub(super) async fn read(&self, keyring: Option<&Keyring>, has_all_masters: bool) -> Result<RecoveredState> {
+    pub(super) async fn read(
+        &self,
+        keyring: Option<&Keyring>,
+        has_all_masters: bool,
+        scratch_dir: &Path,
+    ) -> Result<RecoveredState> {
         let may_be_object = location::is_remote(&self.file) && location::object(&self.file).is_ok();
         let is_location = Path::new(&self.file).is_dir() || (location::is_remote(&self.file) && !may_be_object);
         if is_location {
-            return self.read_location(keyring).await;
+            return self.read_location(keyring, scratch_dir).await;
         }
         // The name of an object looks like a prefix, and the right to read it does not include the right to list.
-        match file::open(&self.file, &self.s3, Keep::All).await {
+        match file::open(&self.file, &self.s3, Keep::All, Some(scratch_dir.to_owned())).await {
             Ok(backup) => {
                 let mut state = self.of_backup(backup)?;
                 state.trust_us = state.time_us;
@@ -47,7 +52,7 @@ impl Source {
                 }
                 Ok(state)
             }
-            Err(error) if may_be_object => match self.read_location(keyring).await {
+            Err(error) if may_be_object => match self.read_location(keyring, scratch_dir).await {
                 Err(other) if matches!(other.downcast_ref(), Some(RestoreError::NoBackup)) => Err(error),
                 read => read,
             },
@@ -55,7 +60,7 @@ impl Source {
         }
     }
 
-    async fn read_location(&self, keyring: Option<&Keyring>) -> Result<RecoveredState> {
+    async fn read_location(&self, keyring: Option<&Keyring>, scratch_dir: &Path) -> Result<RecoveredState> {
         let point = match self.at {
             None => RestorePoint::Latest,
             Some(Moment::Revision(revision)) => RestorePoint::Revision(revision),
@@ -68,7 +73,7 @@ impl Source {
         let target = BackupTarget::open(&location, &self.s3)?;
         let selection =
             Selection { point, accepts_nearest: self.nearest, cluster: self.from_cluster.as_deref(), keyring };
-        Box::pin(restore::read(&target, &selection)).await.with_context(|| self.file.clone())
+        Box::pin(restore::read(&target, &selection, scratch_dir)).await.with_context(|| self.file.clone())
     }
 
     /// Takes the CA and the revocations from the location in which a single backup lies.

@@ -3,6 +3,7 @@
 use std::io::Read;
 
 use anyhow::Result;
+use futures::{Stream, StreamExt, stream};
 use raft_backup::Error;
 
 use super::selection::RestoreError;
@@ -11,6 +12,10 @@ use crate::catalog::timeline::{FullBackup, FullBackupKind};
 use crate::check::download;
 use crate::target::BackupTarget;
 use crate::target_error::TargetErrorKind;
+use crate::transfer::PARALLEL_REQUESTS;
+
+/// The size of the segments that are downloaded ahead: that of one full segment.
+const PREFETCH_BYTES: u64 = 8 << 20;
 
 pub(super) struct Downloader<'a> {
     pub(super) target: &'a BackupTarget,
@@ -28,7 +33,7 @@ impl<'a> Downloader<'a> {
     pub(super) async fn read<T: Send + 'static>(
         &mut self,
         path: &str,
-        parse: fn(&mut dyn Read) -> Result<T, Error>,
+        parse: impl FnOnce(&mut dyn Read) -> Result<T, Error> + Send + 'static,
     ) -> Result<Option<T>, RestoreError> {
         let result = download(self.target, path, parse).await;
         self.note(result)
@@ -40,6 +45,9 @@ impl<'a> Downloader<'a> {
             Ok(value) => return Ok(Some(value)),
             Err(error) => error,
         };
+        if matches!(error.downcast_ref(), Some(Error::Scratch { .. })) {
+            return Err(RestoreError::Target(error));
+        }
         match TargetErrorKind::of(&error) {
             TargetErrorKind::Unavailable => return Err(RestoreError::Target(error)),
             TargetErrorKind::Refused => self.has_refusal = true,
@@ -50,6 +58,26 @@ impl<'a> Downloader<'a> {
     }
 }
 
+/// Fetches segments in order: many small ones at a time, and a large one alone.
+pub(super) fn prefetch<'a, F: Future>(
+    segments: impl Iterator<Item = &'a StoredSegment>,
+    fetch: impl Fn(&'a StoredSegment) -> F + Copy,
+) -> impl Stream<Item = F::Output> {
+    let mut groups: Vec<Vec<_>> = Vec::new();
+    let mut bytes = 0;
+    for segment in segments {
+        bytes = segment.bytes.saturating_add(bytes);
+        match groups.last_mut() {
+            Some(group) if bytes <= PREFETCH_BYTES => group.push(segment),
+            _ => {
+                groups.push(vec![segment]);
+                bytes = segment.bytes;
+            }
+        }
+    }
+    stream::iter(groups).flat_map(move |group| stream::iter(group).map(fetch).buffered(PARALLEL_REQUESTS))
+}
+
 pub(super) fn backup_path(backup: &FullBackup) -> String {
     let name = &backup.file.name;
     if backup.kind == FullBackupKind::Base { format!("{BASES}/{name}") } else { name.clone() }
@@ -57,4 +85,24 @@ pub(super) fn backup_path(backup: &FullBackup) -> String {
 
 pub(super) fn segment_path(timeline: &str, segment: &StoredSegment) -> String {
     format!("{SEGMENTS}/{}", segment.name(timeline))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn prefetching_is_bounded_by_size() {
+        let segments =
+            [1, 1, 1, 20, 5, 5, 1].map(|mib| StoredSegment { revision: 0, time_us: 0, after: 0, bytes: mib << 20 });
+        let begun = Cell::new(0);
+        let fetch = |_| {
+            begun.set(begun.get() + 1);
+            std::future::ready(())
+        };
+        let begun_at_each: Vec<_> = prefetch(segments.iter(), fetch).map(|()| begun.get()).collect().await;
+        assert_eq!(begun_at_each, [3, 3, 3, 4, 5, 7, 7]);
+    }
 }

@@ -10,16 +10,17 @@ mod selection;
 mod trust;
 
 use std::io::Read;
+use std::path::Path;
 
 use anyhow::Context;
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::StreamExt;
 use raft_backup::{Contents, Reader, Replay, Segment, WrappedKeys};
 use raft_state::Revision;
 use trireme_pki::keyring::Keyring;
 
 use self::choice::KeyMatches;
-use self::downloader::{Downloader, backup_path, segment_path};
+use self::downloader::{Downloader, backup_path, prefetch, segment_path};
 pub use self::selection::{RestoreError, RestorePoint, Selection};
 use self::trust::Trust;
 use crate::archive::{SEGMENTS, StoredSegment};
@@ -27,7 +28,6 @@ use crate::catalog::{Catalog, Timeline};
 use crate::check::download;
 use crate::name;
 use crate::target::BackupTarget;
-use crate::transfer::PARALLEL_REQUESTS;
 
 /// A state that was read from backups.
 #[derive(Default)]
@@ -50,11 +50,15 @@ pub struct RecoveredState {
     pub warnings: Vec<String>,
 }
 
-/// Reads the selected state.
+/// Reads the selected state. Its history of objects, if it has one, goes into a scratch file in `scratch_dir`.
 ///
 /// # Errors
 /// When it cannot be restored. For the latest state, a damaged or missing file is only a warning if an earlier state can be.
-pub async fn read(target: &BackupTarget, selection: &Selection<'_>) -> Result<RecoveredState, RestoreError> {
+pub async fn read(
+    target: &BackupTarget,
+    selection: &Selection<'_>,
+    scratch_dir: &Path,
+) -> Result<RecoveredState, RestoreError> {
     let all = Catalog::read(target).await.map_err(RestoreError::Target)?.timelines;
     if all.is_empty() {
         return Err(RestoreError::NoBackup);
@@ -66,7 +70,7 @@ pub async fn read(target: &BackupTarget, selection: &Selection<'_>) -> Result<Re
     let mut sound = listed.clone();
     let (goal, mut state) = loop {
         let goal = goal::find(&mut downloader, &mut sound, selection).await?;
-        if let Some(state) = replay(&mut downloader, &mut sound[goal.timeline], goal.revision).await? {
+        if let Some(state) = replay(&mut downloader, &mut sound[goal.timeline], goal.revision, scratch_dir).await? {
             break (goal, state);
         }
     };
@@ -121,13 +125,16 @@ async fn replay(
     downloader: &mut Downloader<'_>,
     timeline: &mut Timeline,
     revision: Revision,
+    scratch_dir: &Path,
 ) -> Result<Option<RecoveredState>, RestoreError> {
     let mismatch =
         || RestoreError::Damaged(vec![format!("the files with revision {revision} do not match their names")]);
     let (backup, segments) = timeline.files_for(revision).ok_or_else(mismatch)?;
     let backup = backup.clone();
+    // A replay drops the history of objects, which a backup by itself keeps.
+    let scratch_dir = segments.is_empty().then(|| scratch_dir.to_owned());
     let parse = |file: &mut dyn Read| {
-        let reader = Reader::new(file)?;
+        let reader = Reader::new(file)?.with_history(scratch_dir);
         let keys = reader.header().keys.clone();
         let files = vec![reader.files().clone()];
         Ok(RecoveredState { contents: reader.contents()?, files, keys, ..RecoveredState::default() })
@@ -139,25 +146,33 @@ async fn replay(
     state.cluster.clone_from(&timeline.cluster);
     state.time_us = backup.file.taken_us();
 
-    // A replay drops the history of objects, which a backup by itself keeps.
     if !segments.is_empty() {
         let mut replay = Replay::new(state.contents, state.time_us, revision);
         let target = downloader.target;
-        let fetch = async |stored: StoredSegment| {
-            let path = segment_path(&timeline.name, &stored);
-            (stored, download(target, &path, Segment::read).await, path)
+        let fetch = async |stored: &StoredSegment| {
+            let path = segment_path(&timeline.name, stored);
+            (stored.clone(), download(target, &path, Segment::read).await, path)
         };
-        let mut downloads = stream::iter(segments).map(fetch).buffered(PARALLEL_REQUESTS);
+        let mut downloads = prefetch(segments.iter(), &fetch);
         while let Some((stored, segment, path)) = downloads.next().await {
             if downloader.note(segment.and_then(|segment| replay.apply(segment).context(path)))?.is_none() {
                 timeline.segments.retain(|other| *other != stored);
                 return Ok(None);
             }
+            return_free_pages();
         }
         state.time_us = replay.time_us();
         state.contents = replay.finish();
+        return_free_pages();
     }
     if state.contents.scalars.revision == revision { Ok(Some(state)) } else { Err(mismatch()) }
+}
+
+/// The allocator keeps free pages for seconds, for each processor. A replay can replace every object in less time.
+fn return_free_pages() {
+    if let Some(purge) = trireme_process::heap::PURGE.get() {
+        purge();
+    }
 }
 
 /// Names the file that the listing lacks after a revision, if it lacks one.

@@ -5,16 +5,15 @@
 use std::io::Read;
 
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::StreamExt;
 use raft_backup::{Error, Reader, Segment, WrappedKeys, revocations};
 use raft_state::Revocation;
 
-use super::downloader::{Downloader, backup_path, segment_path};
+use super::downloader::{Downloader, backup_path, prefetch, segment_path};
 use super::selection::RestoreError;
 use crate::archive::StoredSegment;
 use crate::catalog::{TimedRevision, Timeline};
 use crate::check::download;
-use crate::transfer::PARALLEL_REQUESTS;
 
 #[derive(Default)]
 pub(super) struct Trust {
@@ -71,7 +70,7 @@ impl Trust {
             (segment.end(), download(target, &segment_path(&timeline.name, segment), Self::of_segment).await)
         };
 
-        let mut downloads = stream::iter(later).map(fetch).buffered(PARALLEL_REQUESTS);
+        let mut downloads = prefetch(later, &fetch);
         let mut has_files = !needs_files;
         while let Some((end, result)) = downloads.next().await {
             // Revocations have no revision, so any segment of the last revision may have the latest.

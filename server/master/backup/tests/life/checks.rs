@@ -56,7 +56,7 @@ async fn restore_with(
     tally: &mut Tally,
 ) -> Option<RecoveredState> {
     let target = target(copy.path().into());
-    let Ok(state) = restore::read(&target, selection).await else {
+    let Ok(state) = restore::read(&target, selection, copy.path()).await else {
         tally.refused += 1;
         return None;
     };
