@@ -50,6 +50,7 @@ use crate::state::machine::OpenedState;
 use crate::state::pending_proposals::PendingProposals;
 use crate::state::reader::StateReader;
 use crate::state::removed_ids::RemovedIds;
+use crate::state::replay::replay_committed;
 use crate::status::StatusPublisher;
 use crate::threads::raft_thread::RaftThread;
 use crate::timeouts::Timeouts;
@@ -185,10 +186,10 @@ async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldRe
     let identified = Box::pin(identify(&config, &shared, directory, service.gate.clone(), connect)).await;
     let Identified { data, inquiry, founders } = identified.map_err(|error| StartError::of(&config, error))?;
     let had_entries = data.last().entries > 0;
-    let OpenedData { lock, identity, log, state, database, snapshot_receiver } = data;
+    let OpenedData { lock, identity, mut log, state, database, snapshot_receiver } = data;
 
     let peers = connect(identity.member, state.machine.membership());
-    let OpenedState { machine, storage, reader, applied, thread } = state;
+    let OpenedState { mut machine, storage, reader, applied, thread } = state;
     let (damage, damage_reports) = damage::reports();
     let retention = LogRetention::default();
     let maintained = Maintained {
@@ -213,6 +214,9 @@ async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldRe
     };
     let backlog = ApplyBacklog { size: log.size(), committed: log.disk().commits(), applied: applied.clone() };
     let raft_config = Arc::new(config.raft().map_err(StartError::Config)?);
+    replay_committed(&mut log, &mut machine)
+        .await
+        .map_err(|error| StartError::Raft(format!("replaying the log: {error}")))?;
     let raft = Raft::build(identity.member, raft_config, network, log, machine)
         .await
         .map_err(|e| StartError::Raft(e.to_string()))?;

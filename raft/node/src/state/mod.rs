@@ -10,3 +10,4 @@ pub(crate) mod pending_proposals;
 pub(crate) mod proposal;
 pub(crate) mod reader;
 pub(crate) mod removed_ids;
+pub(crate) mod replay;
