@@ -32,7 +32,7 @@ use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::members::admin::{AdminClient, AdminError, ClusterStatus};
 use crate::members::removal::RejoinRefusal;
 use crate::metrics::{Metrics, increment};
-use crate::propose::byte_window::{ByteWindow, copied_bytes, window_bytes};
+use crate::propose::byte_window::{ByteWindow, copied_bytes, derived_bytes_of, window_bytes};
 use crate::propose::key_check::KeyCheck;
 use crate::propose::manager_window::ManagerWindow;
 use crate::propose::router::ProposalQueue;
@@ -373,7 +373,7 @@ impl Node {
         /// One proposal may copy a part in this many of the memory. Apply holds it three times.
         const MEMORY_SHARE: usize = 16;
         let state = self.snapshot();
-        let bytes = commands.iter().map(|command| copied_bytes(command, &state)).sum();
+        let bytes: usize = commands.iter().map(|command| copied_bytes(command, &state)).sum();
         drop(state);
 
         let memory_bytes = self.context.applied.borrow().buffer_memory_bytes;
@@ -381,7 +381,8 @@ impl Node {
         if bytes > limit {
             return Err(ProposeError::NotApplied(Rejection::TooLarge { bytes, limit }));
         }
-        self.byte_window.enter(bytes, window_bytes(memory_bytes, self.memory_usage()), deadline).await
+        let derived: usize = commands.iter().map(derived_bytes_of).sum();
+        self.byte_window.enter(bytes + derived, window_bytes(memory_bytes, self.memory_usage()), deadline).await
     }
 
     async fn propose_now(

@@ -5,10 +5,11 @@
 
 use std::time::Instant;
 
+use raft_state::store::derived_size::derived_bytes;
 use raft_state::store::memory_budget::MemoryUsage;
 use raft_state::store::{ProposeError, Rejection};
 use raft_state::txn::{Op, Txn};
-use raft_state::{Action, Command, Expect, ObjectCommand, Snapshot};
+use raft_state::{Action, Command, Expect, ObjectCommand, Payload, Snapshot};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The window is one part in this many of the smallest voter's memory: apply makes about four copies, for each of three members.
@@ -66,6 +67,17 @@ pub(crate) fn copied_bytes(command: &Command, state: &Snapshot) -> usize {
         Command::EtcdTxn(txn) => txn_bytes(txn, state),
         other => other.object_writes().iter().map(|write| object_bytes(write, state)).sum(),
     }
+}
+
+/// What the large objects of a command add to the store beside their JSON, which can be many times that.
+pub(crate) fn derived_bytes_of(command: &Command) -> usize {
+    /// Usual objects are not scanned.
+    const SCANNED_BYTES_MIN: usize = 8 << 10;
+    let bytes = command.unattributed().object_writes().iter().map(|write| match &write.action {
+        Action::Put(Payload::Object { json, .. }) if json.len() >= SCANNED_BYTES_MIN => derived_bytes(&write.key, json),
+        _ => 0,
+    });
+    bytes.sum::<u64>() as usize
 }
 
 fn object_bytes(write: &ObjectCommand, state: &Snapshot) -> usize {
