@@ -283,7 +283,13 @@ async fn objects_that_defaults_enlarge_are_converted_in_batches() {
     let (server, pool) = small_master().await;
     let definition = json!({"metadata": {"name": "widgets.example.com"}, "spec": {"group": "example.com", "scope": "Cluster",
         "names": {"plural": "widgets", "kind": "Widget"}, "versions": versions(json!({"type": "string"}))}});
-    server.post(DEFINITIONS, &definition).await.ok();
+    let created = server.post(DEFINITIONS, &definition).await.ok();
+    let conditions = json!([{"type": "NamesAccepted", "status": "True"}, {"type": "Established", "status": "True"}]);
+    let status = json!({"status": {"acceptedNames": created["spec"]["names"], "conditions": conditions}});
+    server
+        .patch(&format!("{DEFINITIONS}/widgets.example.com/status"), "application/merge-patch+json", &status)
+        .await
+        .ok();
     for _ in 0..10 {
         server
             .post(

@@ -10,7 +10,6 @@ mod documents;
 mod extensions;
 mod health;
 mod history;
-mod impersonation;
 mod kinds;
 mod lagging;
 mod limits;

@@ -7,6 +7,7 @@ mod authorizers;
 mod claim_status;
 mod first_attempts;
 mod flow_control;
+mod impersonation;
 mod node;
 mod oidc;
 mod rbac;

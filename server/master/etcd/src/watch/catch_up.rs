@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api_memory::Stage;
 use api_proto::etcd::etcdserverpb as pb;
 use raft_state::store::{Cursor, Store, WatchError};
 use raft_state::{Event, Revision};
@@ -86,9 +87,15 @@ async fn queue_next(hub: &WatchHub, cursor: &mut dyn Cursor, watcher: &Arc<Watch
             collecting = Some(hub.account.wait_for_readers(hub.collecting.lock()).await);
         }
     };
+
+    // With room for its events, a watch does not keep the others waiting for its client.
+    let room = collecting.as_ref().and_then(|_| hub.account.try_reserve_spare(Stage::Selection, bytes));
+    if room.is_some() {
+        drop(collecting.take());
+    }
     if let Some(last) = events.last().map(Arc::downgrade) {
         watcher.queue.events(watcher.clone(), progress, events);
-        // The cursor's permit and the lock cover the events until they are sent.
+        // The cursor's permit, the room or the lock covers the events until they are sent.
         watcher.queue.wait_until(|| last.strong_count() == 0).await;
     }
     Ok(progress)
