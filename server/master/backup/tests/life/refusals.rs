@@ -11,7 +11,7 @@ pub const LATEST: Selection<'_> =
     Selection { point: RestorePoint::Latest, accepts_nearest: false, cluster: None, keyring: None };
 
 pub async fn read(location: &Path, selection: &Selection<'_>) -> Result<RecoveredState, RestoreError> {
-    restore::read(&target(location.into()), selection).await
+    restore::read(&target(location.into()), selection, &std::env::temp_dir()).await
 }
 
 /// Makes reads of a file fail with EIO, as those of a process's address 0 do.
