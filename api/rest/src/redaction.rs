@@ -12,7 +12,8 @@ pub(crate) const REDACTED: &str = "<secret contents redacted>";
 /// What stands in the place of a value. It is valid base64, so a masked Secret has the faults of the real one and no others.
 const MASK: &str = "redacted";
 /// Fields of a Status and of an operation of a JSON patch that hold no data.
-const PLAIN_FIELDS: [&str; 6] = ["status", "reason", "code", "op", "path", "from"];
+const STATUS_FIELDS: [&str; 3] = ["status", "reason", "code"];
+const OPERATION_FIELDS: [&str; 3] = ["op", "path", "from"];
 
 /// A text that may quote an object of a kind.
 pub(crate) fn quote(kind: &Kind, text: impl ToString) -> String {
@@ -28,14 +29,23 @@ pub(crate) fn syntax(kind: &Kind, error: ParseError) -> ParseError {
 
 /// Masks the confidential values in a Secret, a list of them, or a patch of one. Their keys stay.
 pub(crate) fn mask(document: &mut Value) {
+    let plain: &[&str] = match &*document {
+        Value::Array(_) => &OPERATION_FIELDS,
+        status if status["kind"] == "Status" => &STATUS_FIELDS,
+        _ => &[],
+    };
+    mask_except(document, plain);
+}
+
+fn mask_except(document: &mut Value, plain: &[&str]) {
     match document {
-        Value::Array(items) => items.iter_mut().for_each(mask),
+        Value::Array(items) => items.iter_mut().for_each(|item| mask_except(item, plain)),
         Value::Object(fields) => {
             for (name, value) in fields.iter_mut() {
                 match name.as_str() {
-                    "items" => mask(value),
+                    "items" => mask_except(value, &[]),
                     "metadata" => mask_metadata(value),
-                    name if PLAIN_FIELDS.contains(&name) || !is_confidential(&[name]) => {}
+                    name if plain.contains(&name) || !is_confidential(&[name]) => {}
                     _ => mask_all(value),
                 }
             }
@@ -61,5 +71,20 @@ fn mask_all(value: &mut Value) {
         Value::String(_) => *value = MASK.into(),
         Value::Array(items) => items.iter_mut().for_each(mask_all),
         Value::Object(fields) => fields.iter_mut().for_each(|(_, value)| mask_all(value)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+
+    #[test]
+    fn misindented_values_are_masked() {
+        let of = |text: &str| json!({"kind": "Secret", "metadata": {"name": "a", "stringData": {"b": text}}, "code": text, "path": text});
+        let mut secret = of("sesame");
+        mask(&mut secret);
+        assert_eq!(secret, of(MASK));
     }
 }

@@ -16,11 +16,31 @@ use base64::engine::general_purpose::STANDARD;
 use super::config_map::{DATA_BYTES_MAX, immutable_data, validate_binary_data};
 use crate::kind::{age, column};
 
+/// The metadata of an object and of a list, but for annotations.
+const PLAIN_METADATA: [&str; 16] = [
+    "name",
+    "generateName",
+    "namespace",
+    "selfLink",
+    "uid",
+    "resourceVersion",
+    "generation",
+    "creationTimestamp",
+    "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+    "labels",
+    "ownerReferences",
+    "finalizers",
+    "managedFields",
+    "continue",
+    "remainingItemCount",
+];
+
 /// Whether the values below a path of field names stay out of audit events and diffs. Annotations do, because kubectl, kapp and
-/// other tools keep a copy of the manifest there. So do unknown fields, such as a misspelled `stringData`.
+/// other tools keep a copy of the manifest there. So do unknown fields, such as a misspelled or misindented `stringData`.
 pub fn is_confidential(path: &[&str]) -> bool {
     match path {
-        ["metadata", field, ..] => *field == "annotations",
+        ["metadata", field, ..] => !PLAIN_METADATA.contains(field),
         ["apiVersion" | "kind" | "type" | "immutable", ..] => false,
         _ => true,
     }
