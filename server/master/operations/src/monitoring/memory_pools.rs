@@ -29,6 +29,8 @@ const PRESSURE_BEGINS_PERCENT: u64 = 85;
 const PRESSURE_ENDS_PERCENT: u64 = 75;
 /// Above this percentage, slow readers are disconnected.
 const CRITICAL_PERCENT: u64 = 92;
+/// A low budget leaves the cache this much: enough for the schemas and workloads of a small cluster.
+const CACHE_BYTES_MIN: u64 = 16 << 20;
 /// Under pressure the cache keeps this fraction of its size, for the schemas and policies that every request needs.
 const PRESSURE_CACHE_DIVISOR: u64 = 8;
 
@@ -121,9 +123,11 @@ impl MemoryPools {
         ]
     }
 
-    /// 10 % of the memory beyond the base, where the store has 40 %.
+    /// 10 % of the memory beyond the base, where the store has 40 %. A lower budget says that less memory is free, and lowers this too.
     fn cache_bytes(&self) -> u64 {
-        default_budget(self.limit()) / 4 / if self.requests.is_under_pressure() { PRESSURE_CACHE_DIVISOR } else { 1 }
+        let by_budget = self.node.memory_usage().map_or(u64::MAX, |store| CACHE_BYTES_MIN.max(store.budget_bytes / 4));
+        let bytes = by_budget.min(default_budget(self.limit()) / 4);
+        bytes / if self.requests.is_under_pressure() { PRESSURE_CACHE_DIVISOR } else { 1 }
     }
 }
 
