@@ -1,8 +1,8 @@
 //! The contents of a backup in any format, and raising their revisions for a restore.
 
-use raft_state::{Lease, Lineage, Revision, RevisionKey, Revocation, Scalars, VersionRecord};
+use raft_state::{Lease, Lineage, Revision, Revocation, Scalars};
 
-use crate::{Error, SpooledHistory};
+use crate::{Error, SpooledHistory, Version};
 
 /// The highest revision: JavaScript and similar JSON readers hold no higher integer exactly.
 const REVISION_MAX: Revision = (1 << 53) - 1;
@@ -11,9 +11,6 @@ const REVISION_MAX: Revision = (1 << 53) - 1;
 const FEW_VERSIONS: usize = 1 << 15;
 /// The room that it gets then: more keys than a store of 10 GiB can have.
 const RESERVED_VERSIONS: usize = 1 << 26;
-
-/// A live version of a key.
-pub type Version = (RevisionKey, VersionRecord);
 
 /// Appends to a vector whose final length is unknown.
 ///
@@ -104,6 +101,7 @@ impl Contents {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raft_state::{RevisionKey, VersionRecord};
 
     fn contents(revision: Revision, versions: &[(Revision, Revision)]) -> Contents {
         let version = |(create_revision, revision): &(Revision, Revision)| {

@@ -23,9 +23,10 @@ mod segment;
 mod spool;
 mod write;
 
-pub use contents::{Contents, Keep, RevisionBump, Version};
+pub use contents::{Contents, Keep, RevisionBump};
 pub use error::Error;
 pub use history_spool::SpooledHistory;
+pub use messages::Version;
 pub use read::{BackupSummary, Reader, is_backup, revocations};
 pub use replay::Replay;
 pub use segment::{Segment, SegmentEnd, SegmentWriter};

@@ -3,7 +3,10 @@
 use api_proto::backup as pb;
 use raft_state::{LineageRecord, Payload, RevisionKey, Snapshot, VersionRecord};
 
-use crate::{Error, Version};
+use crate::Error;
+
+/// A live version of a key.
+pub type Version = (RevisionKey, VersionRecord);
 
 /// Further fields of the header's frame. Builds that do not know them skip them.
 #[derive(prost::Message)]
