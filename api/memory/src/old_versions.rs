@@ -51,7 +51,11 @@ impl Reservation {
             let most = most.checked_sub(held_bytes).ok_or(PastError::NoRoom(refusal))?.min(read.bytes_max);
             bytes_max = bytes_max.min(most);
 
-            let state = store.read_past(PastRead { bytes_max, ..read.clone() }, deadline).await;
+            let state = store.read_past(PastRead { bytes_max, ..read.clone() }, deadline);
+            // Finding old versions can take a scan of all later ones, which the store does not interrupt.
+            let state = tokio::time::timeout(deadline.saturating_duration_since(Instant::now()), state).await;
+            let state =
+                state.unwrap_or_else(|_| Err(ReadError::DeadlineExceeded { current: store.snapshot().revision() }));
             let state = state.map_err(PastError::Read)?;
             if state.cut_after.is_some() && bytes_max < most {
                 bytes_max = most.min(bytes_max * GROWTH);

@@ -28,6 +28,9 @@ pub(crate) async fn past(api: &Api, context: &Context, read: PastRead) -> Result
     let revision = read.revision;
     api.tenants.current().empty(Stage::Selection).read_past(&*api.store, read, context.deadline).await.map_err(
         |error| match error {
+            PastError::Read(error @ ReadError::DeadlineExceeded { current }) if current >= revision => {
+                Status::from_read_error(&error, None)
+            }
             PastError::Read(error) => Status::from_read_error(&error, Some(revision)),
             PastError::NoRoom(refusal) => refusal.into(),
         },
