@@ -81,7 +81,7 @@ impl Member {
     fn apply(&mut self, command: Command, is_awaited: bool) -> ApplyResult {
         self.index += 1;
         let id = CommandId { boot: 1, sequence: self.index };
-        self.state.apply_for(&[SequencedCommand { id, low_water: self.index - 1, command }], |_| is_awaited)
+        self.state.apply_for(&[SequencedCommand { id, low_water: self.index - 1, command }], &|_| is_awaited)
     }
 
     fn write(&self, delta: &StateDelta) {

@@ -207,11 +207,11 @@ impl State {
 
     /// Applies the commands of one log entry. Every command has an outcome.
     pub fn apply(&mut self, commands: &[SequencedCommand]) -> ApplyResult {
-        self.apply_for(commands, |_| true)
+        self.apply_for(commands, &|_| true)
     }
 
     /// As [`State::apply`]. Only the transactions of awaited commands read their ranges and have responses.
-    pub fn apply_for(&mut self, commands: &[SequencedCommand], is_awaited: impl Fn(CommandId) -> bool) -> ApplyResult {
+    pub fn apply_for(&mut self, commands: &[SequencedCommand], is_awaited: &dyn Fn(CommandId) -> bool) -> ApplyResult {
         let mut applied = ApplyResult::default();
         self.deleted_bytes = 0;
         self.responses = txn::ResponseBudget::default();

@@ -291,7 +291,7 @@ impl Applier {
             self.state.expire_history(through, time_ms);
         }
         let boot = self.pending.boot_id();
-        let mut applied = self.state.apply_for(&commands, |id| id.boot == boot);
+        let mut applied = self.state.apply_for(&commands, &|id| id.boot == boot);
         self.check_decrypted(&commands, &applied.outcomes)?;
         if let Some(membership) = &membership {
             let ids = |m: &StoredMembership| m.membership().nodes().map(|(id, _)| *id).collect::<Vec<_>>();

@@ -126,7 +126,7 @@ async fn connect(folder: &Path, port: u16) -> Result<Client> {
 fn stage_of(function: &str) -> Option<String> {
     let function = function.replace(['<', '>'], "");
     match function.as_str() {
-        "raft_state::apply::State::apply" => Some("apply"),
+        "raft_state::apply::State::apply_for" => Some("apply"),
         "raft_log::state::StateStore::write" => Some("write_state"),
         other => other.strip_prefix(API_STAGES).filter(|name| !name.contains([':', '\''])),
     }
