@@ -20,7 +20,7 @@ class VolumeBackups(DatabaseCase):
         self.passes("m1", "kubectl get pv -o yaml | grep 'trireme.io/mounted: .true'")
         self.on("m1", printed(PAGE, "Create a repository"))
         self.on("m1", printed(PAGE, "Back up"))
-        offsite = self.on("m1", "tar -cz /mnt/offsite /root/restic.password | base64")
+        offsite = self.on("m1", "tar -cz /mnt/offsite /etc/restic.password | base64")
         self.wait_for_backup("m1")
 
         self.replace_machine()

@@ -14,7 +14,8 @@ use crate::{Api, Status, custom};
 
 /// The first `wanted` candidates that the filter selects. Selectors see custom objects as they are served.
 ///
-/// A conversion that fails does so here, before the response begins. Of more than a batch, the converted objects are not kept.
+/// Objects are converted here, so that a broken webhook fails the request before its response begins. Of more than a batch, only
+/// the cache keeps the results: those that it drops are converted again, and a failure then ends the response.
 pub(super) async fn select<'s, I: Iterator<Item = &'s Arc<Entry>>>(
     api: &Arc<Api>,
     context: &Context,
