@@ -13,6 +13,7 @@ mod settings;
 #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
 mod static_glibc;
 
+use std::io::Write;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
@@ -32,15 +33,20 @@ fn main() -> ExitCode {
     } else {
         Ok(())
     };
-    match ready.and_then(|()| cli::run()) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            use std::io::Write;
-            let _ = writeln!(std::io::stderr().lock(), "trireme: {error:#}");
-            match error.is::<trireme_master::Removed>() {
-                true => ExitCode::from(trireme_master::Removed::EXIT_STATUS),
-                false => ExitCode::FAILURE,
-            }
-        }
+    let Err(error) = ready.and_then(|()| cli::run()) else { exit(0) };
+    let _ = writeln!(std::io::stderr().lock(), "trireme: {error:#}");
+    exit(if error.is::<trireme_master::Removed>() { trireme_master::Removed::EXIT_STATUS } else { 1 })
+}
+
+/// Ends the process without C's exit handlers. They destroy RocksDB's static objects, and a thread that is still opening or closing
+/// a database would then abort the process.
+#[expect(unsafe_code, reason = "the standard library has no `_exit`")]
+fn exit(status: u8) -> ! {
+    let _ = std::io::stdout().flush();
+    // A build with counters, for profile-guided optimization, writes them in such a handler.
+    if std::env::var_os("LLVM_PROFILE_FILE").is_some() {
+        std::process::exit(status.into());
     }
+    // SAFETY: it has no preconditions.
+    unsafe { nix::libc::_exit(status.into()) }
 }

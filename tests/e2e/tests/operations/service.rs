@@ -127,6 +127,30 @@ async fn systemd_does_not_restart_a_removed_master() -> Result<()> {
     Ok(())
 }
 
+/// The exit races with the threads that open and close the store, so one attempt shows little.
+#[test]
+fn a_starting_master_exits_with_success_at_sigterm() -> Result<()> {
+    let cluster = Cluster::up(3, 0)?;
+    let line = command_line(&cluster, "m1")?;
+    cluster.local(&["down"])?;
+    let data = cluster.dir().join("m1/data");
+    for attempt in 0..100 {
+        std::fs::remove_dir_all(&data)?;
+        let mut master = Unit::start(&line, &cluster.dir().join("absent"))?;
+        let begun = Instant::now();
+        while !data.exists() {
+            ensure!(begun.elapsed() < TIMEOUT, "m1 does not start");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        // Each attempt meets another moment of the start.
+        std::thread::sleep(Duration::from_millis(attempt));
+        master.stop()?;
+        let status = master.0.wait()?;
+        ensure!(status.success(), "attempt {attempt}: {status}");
+    }
+    Ok(())
+}
+
 /// Whether a health check of a master succeeds.
 async fn is_healthy(cluster: &Cluster, index: usize, path: &str) -> bool {
     match Client::connect(cluster.api(index), &Credentials::insecure()).await {
@@ -169,7 +193,8 @@ async fn processes_notify_systemd_when_ready_and_stopping() -> Result<()> {
     let mut alone = Unit::start(&first, &path)?;
     wait_for_notification(&socket, &["READY=1", "STATUS=waiting for the other masters"])?;
     alone.stop()?;
-    ensure!(alone.0.wait()?.success(), "SIGTERM ends the wait");
+    let status = alone.0.wait()?;
+    ensure!(status.success(), "SIGTERM ends the wait: {status}");
     let mut first = Unit::start(&first, &path)?;
     let _others = [Unit::start(&others[0], &path)?, Unit::start(&others[1], &path)?];
     for _ in 0..3 {
