@@ -28,7 +28,6 @@ use crate::maintenance::disk_space::{DiskSpace, FreeSpace};
 use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::metrics::Metrics;
 use crate::peer::connections::{Lane, Peers};
-use crate::peer::convert;
 use crate::peer::discovery::send_hello;
 use crate::peer::stored_logs::stored_entries;
 use crate::raft::Raft;
@@ -66,7 +65,7 @@ impl HashResponder {
         request: &pb::CompareRequest,
         header: Option<pb::Header>,
     ) -> pb::CompareResponse {
-        self.write_refusal.set(request.refusing.as_ref().map(convert::refusal_from_pb));
+        self.write_refusal.follow(request.refusing.as_ref());
         self.levels.follow(request.level, request.lowest_reported_level);
         self.pending.confirm_level(self.levels.announced_limit());
         let mut applied = self.applied.clone();
@@ -357,7 +356,7 @@ impl ConsistencyChecker {
     fn request(&self, reports: &Reports, index: u64) -> pb::CompareRequest {
         pb::CompareRequest {
             index,
-            refusing: self.responder.write_refusal.current().as_ref().map(convert::refusal_to_pb),
+            refusing: self.responder.write_refusal.announcement(),
             level: self.responder.levels.cluster(),
             lowest_reported_level: self.lowest_level(reports),
             logs: self.peers.stored_logs.to_pb(),

@@ -4,12 +4,15 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use api_proto::peer as pb;
 use parking_lot::Mutex;
 use raft_state::store::{RefusalReason, WriteRefusal};
 use raft_state::txn::{Op, Txn};
 use raft_state::{Action, Command};
 use tokio::sync::Notify;
 use tokio::time::Instant;
+
+use crate::peer::convert;
 
 /// A refusal counts for so long after the leader last repeated it: another leader may lift it.
 const VALID_FOR: Duration = Duration::from_secs(2);
@@ -25,11 +28,28 @@ pub(crate) struct CurrentRefusal {
     changed: Notify,
     /// Whether this member's own disk has too little space even for the Leases of nodes.
     is_disk_critical: AtomicBool,
+    /// The same of another member that leads. It stores all that followers forward.
+    is_leader_full: AtomicBool,
 }
 
 impl CurrentRefusal {
-    /// Takes in what the leader says; `None` when writes are accepted.
+    /// Takes in this member's decision as the leader; `None` when writes are accepted.
     pub(crate) fn set(&self, refusal: Option<WriteRefusal>) {
+        self.record(refusal, false);
+    }
+
+    /// What this member tells the others as the leader.
+    pub(crate) fn announcement(&self) -> Option<pb::Refusing> {
+        Some(convert::refusal_to_pb(&self.current()?, self.is_disk_critical.load(Ordering::Relaxed)))
+    }
+
+    /// Takes in the leader's announcement.
+    pub(crate) fn follow(&self, refusing: Option<&pb::Refusing>) {
+        self.record(refusing.map(convert::refusal_from_pb), refusing.is_some_and(|refusing| refusing.is_leader_full));
+    }
+
+    fn record(&self, refusal: Option<WriteRefusal>, is_leader_full: bool) {
+        self.is_leader_full.store(is_leader_full, Ordering::Relaxed);
         let is_changed = refusal != self.current();
         *self.last.lock() = refusal.map(|refusal| (refusal, Instant::now()));
         if is_changed {
@@ -54,7 +74,8 @@ impl CurrentRefusal {
     /// Why these commands are refused. Those that free space are accepted, and on a nearly full disk the Leases of nodes.
     pub(crate) fn check(&self, commands: &[Command]) -> Option<WriteRefusal> {
         let refusal = self.current()?;
-        let takes_leases = refusal.reason == RefusalReason::NoSpace && !self.is_disk_critical.load(Ordering::Relaxed);
+        let is_full = self.is_disk_critical.load(Ordering::Relaxed) || self.is_leader_full.load(Ordering::Relaxed);
+        let takes_leases = refusal.reason == RefusalReason::NoSpace && !is_full;
         let is_accepted = |command| frees_space(command) || (takes_leases && renews_node_lease(command));
         (!commands.iter().all(is_accepted)).then_some(refusal)
     }
@@ -147,8 +168,14 @@ mod tests {
                 is_accepted,
                 "{reason:?} {namespace} {bytes}"
             );
-            refusal.set_disk_critical(true);
-            assert!(refusal.check(&[renewal]).is_some());
+            let follower = CurrentRefusal::default();
+            for is_critical in [true, false] {
+                refusal.set_disk_critical(is_critical);
+                follower.follow(refusal.announcement().as_ref());
+                for member in [&refusal, &follower] {
+                    assert_eq!(member.check(std::slice::from_ref(&renewal)).is_none(), is_accepted && !is_critical);
+                }
+            }
         }
     }
 }

@@ -17,8 +17,8 @@ use crate::types::{
     log_id,
 };
 
-pub(crate) fn refusal_to_pb(refusal: &WriteRefusal) -> pb::Refusing {
-    pb::Refusing { why: refusal.message.clone(), diverged: refusal.reason == RefusalReason::Diverged }
+pub(crate) fn refusal_to_pb(refusal: &WriteRefusal, is_leader_full: bool) -> pb::Refusing {
+    pb::Refusing { why: refusal.message.clone(), diverged: refusal.reason == RefusalReason::Diverged, is_leader_full }
 }
 
 pub(crate) fn refusal_from_pb(refusal: &pb::Refusing) -> WriteRefusal {
