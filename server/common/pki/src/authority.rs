@@ -24,6 +24,10 @@ pub const VALIDITY: Duration = Duration::from_hours(365 * 24);
 /// How long the authority is valid: ten years, as kubeadm's.
 const CA_VALIDITY: Duration = Duration::from_hours(3650 * 24);
 
+/// A CA is valid from 1 November 2026, so that one from a clock that was ahead still works when the clock is corrected. No release
+/// is older, so an earlier time shows a wrong clock.
+const CA_NOT_BEFORE: Duration = Duration::from_secs(1_793_491_200);
+
 /// Certificates are valid from so long before they are issued: clocks of machines differ.
 pub(crate) const BACKDATING: Duration = Duration::from_hours(1);
 
@@ -140,7 +144,9 @@ pub(crate) fn ca_certificate(common_name: &str) -> CertificateParams {
     params.distinguished_name.push(DnType::CommonName, common_name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
+    params.serial_number = Some(Certificate::new_serial().into());
     set_validity(&mut params, CA_VALIDITY);
+    params.not_before = params.not_before.min((std::time::UNIX_EPOCH + CA_NOT_BEFORE).into());
     params
 }
 
@@ -307,6 +313,13 @@ mod tests {
         let second = authority.read_or_renew(&stem, &subject, &forced).unwrap();
         assert_ne!(second.cert_pem, first.cert_pem);
         assert_eq!(CertifiedKey::read(&stem).unwrap().cert_pem, second.cert_pem);
+    }
+
+    #[test]
+    fn a_ca_is_valid_after_its_clock_is_set_back() {
+        let authority = CertificateAuthority::generate().unwrap();
+        assert!(authority.is_valid_at(rcgen::date_time_ymd(2026, 11, 1).unix_timestamp()));
+        assert!(!authority.is_valid_at(0));
     }
 
     #[test]

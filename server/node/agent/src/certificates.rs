@@ -183,12 +183,15 @@ impl NodeCertificates {
         let errors = if names.is_empty() { &CLIENT_RENEWAL_ERRORS } else { &SERVER_RENEWAL_ERRORS };
         errors.add([], 0);
         let read = |path: &Path| entries(&std::fs::read_to_string(path).unwrap_or_default());
+        // A certificate that arrives postdated shows that this node's clock is behind, and another one would not help.
+        let mut arrived_postdated = false;
         loop {
             let issuer = read(&certificate_file(&stem)).into_iter().next().map(|leaf| leaf.issuer);
             let is_of_earlier_ca = signer.borrow_and_update().as_ref().is_some_and(|it| Some(it) != issuer.as_ref());
             let is_of_retired_ca = is_of_earlier_ca && read(&self.ca).into_iter().all(|ca| Some(ca.subject) != issuer);
-            // The masters decide, because the clock that is wrong may be this node's.
-            let is_postdated = names.is_empty() && !is_past(&stem, 0) && self.is_refused().await.unwrap_or(false);
+            // For the client certificate the masters decide, because the clock that is wrong may be this node's.
+            let is_postdated = !is_past(&stem, 0)
+                && if names.is_empty() { self.is_refused().await.unwrap_or(false) } else { !arrived_postdated };
             let renewal = async {
                 if names.is_empty() && (is_of_retired_ca || is_postdated || is_past(&stem, 100)) {
                     return renew_expired(&self.api, &self.ca, &stem).await;
@@ -197,11 +200,14 @@ impl NodeCertificates {
                     .await?
                     .replace(&stem)
             };
-            if (is_of_earlier_ca || is_postdated || is_past(&stem, RENEW_AT_PERCENT))
-                && let Err(error) = renewal.await
-            {
-                errors.add([], 1);
-                tracing::warn!("cannot renew {}.crt: {error:#}", stem.display());
+            if is_of_earlier_ca || is_postdated || is_past(&stem, RENEW_AT_PERCENT) {
+                match renewal.await {
+                    Ok(()) => arrived_postdated = !is_past(&stem, 0),
+                    Err(error) => {
+                        errors.add([], 1);
+                        tracing::warn!("cannot renew {}.crt: {error:#}", stem.display());
+                    }
+                }
             }
             tokio::select! {
                 () = sleep(CHECK_PERIOD) => {}

@@ -2,7 +2,7 @@
 
 use trireme_backup::recovery::Files;
 use trireme_pki::CertificateAuthority;
-use trireme_pki::certificates::CertificateInfo;
+use trireme_pki::certificates;
 
 pub(super) fn remove(tls: &mut Files) {
     tls.remove("ca.crt");
@@ -21,8 +21,8 @@ pub(super) fn supersedes(one: &Files, other: &Files) -> bool {
         later.predecessors().iter().any(|it| it.is_in(&earlier.own.pem))
     };
     // Only its date relates the CA of `--new-ca` to the one before it.
-    let created_s = |ca: &CertificateAuthority| CertificateInfo::read("", &ca.own.pem).ok().map(|it| it.not_before);
-    follows(&one, &other) || (!follows(&other, &one) && created_s(&one) > created_s(&other))
+    let created_us = |ca: &CertificateAuthority| certificates::parse(&ca.own.pem).ok().map(|it| it.issued_us);
+    follows(&one, &other) || (!follows(&other, &one) && created_us(&one) > created_us(&other))
 }
 
 #[cfg(test)]
@@ -34,7 +34,7 @@ mod tests {
         let first = CertificateAuthority::generate().unwrap();
         let rotated = first.with_successor().unwrap().promoted().unwrap();
         let retired = rotated.alone().unwrap();
-        let stages = [first, rotated, retired].map(|ca| {
+        let stages = [first, rotated, retired, CertificateAuthority::generate().unwrap()].map(|ca| {
             Files::from([("ca.key".to_owned(), ca.key_pem().to_owned()), ("ca.crt".to_owned(), ca.cert_pem)])
         });
         for (index, one) in stages.iter().enumerate() {
