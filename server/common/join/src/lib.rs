@@ -100,7 +100,7 @@ impl Keys {
         let dir = &options.tls_dir;
         if dir.join("peer.crt").exists() {
             let ca = dir.join("ca.crt");
-            let ca_pem = std::fs::read_to_string(&ca).with_context(|| format!("reading {}", ca.display()))?;
+            let ca_pem = trireme_pki::read_file(&ca)?;
             let peer = CertifiedKey::read(&dir.join("peer"))?;
             if options.token.is_none() || certificates::parse(&peer.cert_pem)?.not_after_s >= now_us() / 1_000_000 {
                 return Ok(Self::Certified { ca_pem, peer });

@@ -60,7 +60,7 @@ impl CredentialFiles {
     /// Names all that is wrong.
     pub fn read(&self) -> Result<MasterCredentials> {
         let mut errors = ConfigErrors::default();
-        let ca = std::fs::read_to_string(&self.ca).with_context(|| format!("reading {}", self.ca.display()));
+        let ca = crate::read_file(&self.ca);
         let (ca_pem, api, peer) = (
             errors.collect(ca),
             errors.collect(CertifiedKey::read(&self.api)),

@@ -62,7 +62,7 @@ impl CaFollower {
         if !status.is_rotated {
             return Ok(());
         }
-        if std::fs::read_to_string(&self.ca)? != status.ca_pem {
+        if trireme_pki::read_file(&self.ca)? != status.ca_pem {
             tls::anonymous_client(&status.ca_pem)?;
             write_public(&self.ca, status.ca_pem.as_bytes())?;
             (self.reload)()?;
@@ -73,7 +73,7 @@ impl CaFollower {
     }
 
     async fn record(&self, recorded: &mut Option<NodeCredentials>) -> Result<()> {
-        let (ca_pem, cert_pem) = (std::fs::read_to_string(&self.ca)?, std::fs::read_to_string(&self.certificate)?);
+        let (ca_pem, cert_pem) = (trireme_pki::read_file(&self.ca)?, std::fs::read_to_string(&self.certificate)?);
         let present = NodeCredentials::new(&ca_pem, &cert_pem)?;
         if recorded.as_ref() != Some(&present) {
             let text = api_json::to_string(&present)?;

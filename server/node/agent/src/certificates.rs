@@ -83,9 +83,9 @@ impl NodeCertificates {
             }
             tracing::warn!("the expired certificate was not renewed, so the token is used: {error:#}");
         }
-        let ca_pem = match std::fs::read_to_string(ca) {
+        let ca_pem = match trireme_pki::read_file(ca) {
             Err(_) if flags.token.is_some() || is_past(&stem, 100) => String::new(),
-            text => text.with_context(|| format!("reading {}", ca.display()))?,
+            text => text?,
         };
         let new_ca = match &flags.token {
             token if is_past(&stem, 100) || ca_pem.is_empty() => {
@@ -138,12 +138,12 @@ impl NodeCertificates {
         let (ca, stem) = (self.ca.clone(), serving.clone());
         let reload_port = move || {
             let pair = if is_past(&stem, 100) { pair.clone() } else { CertifiedKey::read(&stem)? };
-            reloaded.send_replace(tls::api_server(&std::fs::read_to_string(&ca)?, &pair)?);
+            reloaded.send_replace(tls::api_server(&trireme_pki::read_file(&ca)?, &pair)?);
             Ok(())
         };
         let (ca, stem, masters) = (self.ca.clone(), own.clone(), client.clone());
         let reload_client = move || {
-            let (ca_pem, pair, client) = (std::fs::read_to_string(&ca)?, CertifiedKey::read(&stem)?, masters.clone());
+            let (ca_pem, pair, client) = (trireme_pki::read_file(&ca)?, CertifiedKey::read(&stem)?, masters.clone());
             // The two files were read whole and fit, or the client keeps what it has.
             tls::api_server(&ca_pem, &pair)?;
             tokio::spawn(async move {
@@ -242,7 +242,7 @@ fn connect(api: &[String], ca_pem: String, pair: CertifiedKey, tls_dir: &Path) -
 
 /// Exchanges the node's certificate, which has expired or is of a retired CA, for a short one, which is due for a regular renewal.
 async fn renew_expired(api: &[String], ca: &Path, stem: &Path) -> Result<()> {
-    let ca_pem = std::fs::read_to_string(ca).with_context(|| format!("reading {}", ca.display()))?;
+    let ca_pem = trireme_pki::read_file(ca)?;
     let expired = CertifiedKey::read(stem)?;
     let request = CertificateParams::default().serialize_request(&KeyPair::from_pem(&expired.key_pem)?)?.pem()?;
     let client = connect(api, ca_pem, expired.clone(), stem.parent().unwrap_or(stem))?;

@@ -17,7 +17,7 @@ pub mod simulated;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use futures::future::LocalBoxFuture;
 use prometheus_client::registry::Registry;
 use trireme_pki::CertifiedKey;
@@ -111,7 +111,7 @@ async fn run_real(mut args: Args, api: Vec<String>, ca: &Path) -> Result<()> {
 }
 
 async fn run_simulated(args: Args, api: Vec<String>, ca: &Path) -> Result<()> {
-    let ca_pem = std::fs::read_to_string(ca).with_context(|| format!("reading {}", ca.display()))?;
+    let ca_pem = trireme_pki::read_file(ca)?;
     let nodes = args
         .nodes
         .into_iter()

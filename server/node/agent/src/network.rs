@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use api_kube::Client;
 use futures::future::LocalBoxFuture;
 use server_network::{Network, Options};
@@ -59,7 +59,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         if args.cleanup {
             return server_network::clean_up(&cni_dirs).await;
         }
-        let ca_pem = std::fs::read_to_string(&args.ca).with_context(|| format!("reading {}", args.ca.display()))?;
+        let ca_pem = trireme_pki::read_file(&args.ca)?;
         let pair = CertifiedKey::read(&args.tls_dir.join(&node))?;
         let client = Client::new(api_kube::Options::new(api.clone(), ca_pem, pair.cert_pem, pair.key_pem))?;
         client.observe(process_metrics::count_request);

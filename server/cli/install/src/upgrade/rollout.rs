@@ -90,7 +90,7 @@ pub async fn run(args: &Args, installation: &Installation) -> Result<()> {
     let binaries = args.files.iter().map(|path| read(path)).collect::<Result<Vec<_>>>()?;
     let is_twice = |it: &Binary| binaries.iter().filter(|other| other.architecture == it.architecture).count() > 1;
     ensure!(!binaries.iter().any(is_twice), "two of the files are for the same architecture");
-    let key = fs::read_to_string(&args.key).map_err(Into::into).and_then(|pem| UpgradeKey::from_pem(&pem));
+    let key = trireme_pki::read_file(&args.key).and_then(|pem| UpgradeKey::from_pem(&pem));
     let key = key.with_context(|| {
         format!("the upgrade key {} (the first master has it; --key names a copy)", args.key.display())
     })?;

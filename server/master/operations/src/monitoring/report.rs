@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use api_kube::Client;
 use serde::{Deserialize, Serialize};
 use trireme_metrics::process;
@@ -137,7 +137,7 @@ pub struct QueueReport {
 
 /// Gets a master's report, with the certificate in `<stem>.crt` and `<stem>.key`.
 pub async fn fetch(address: SocketAddr, ca: &Path, stem: &Path) -> Result<MasterReport> {
-    let ca_pem = std::fs::read_to_string(ca).with_context(|| format!("reading {}", ca.display()))?;
+    let ca_pem = trireme_pki::read_file(ca)?;
     let pair = CertifiedKey::read(stem)?;
     let client = Client::new(api_kube::Options::new(vec![address.to_string()], ca_pem, pair.cert_pem, pair.key_pem))?;
     Ok(api_json::from_value(client.get(PATH).await?)?)
