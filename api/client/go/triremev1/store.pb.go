@@ -1349,7 +1349,7 @@ type TxnResponse struct {
 	Succeeded bool `protobuf:"varint,2,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
 	// Of the branch taken, one for each operation.
 	Results []*OpResult `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"`
-	// The transaction is done, but its results are gone: it was retried after a compaction, or inside the cluster without an id.
+	// The transaction is done, but its results are gone: they had no room in memory, or it was retried after a compaction or inside the cluster without an id.
 	ResultsLost   bool `protobuf:"varint,4,opt,name=results_lost,json=resultsLost,proto3" json:"results_lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
