@@ -19,6 +19,10 @@ pub(super) const MERGE_PATCH: &str = "application/merge-patch+json";
 const KEPT_BYTES: usize = 2 << 20;
 /// How long a stalling client or a watcher stays, so that the calls of all clients overlap.
 const HOLD_TIME: Duration = Duration::from_secs(1);
+/// The pause of a slow client after each frame of 16 KiB. It reads 400 kB a second, which is no stall.
+const FRAME_PAUSE: Duration = Duration::from_millis(40);
+/// The paths of etcd's JSON gateway begin with this.
+pub(super) const GATEWAY: &str = "/v3/";
 
 #[derive(Clone)]
 pub(super) struct Call {
@@ -39,6 +43,8 @@ pub(super) enum Reading {
     Stalling,
     /// The response has no end, so the client hangs up.
     Watching,
+    /// The client has a slow link. A master near its limit may disconnect it.
+    Slow,
 }
 
 /// The acceptable outcomes of a call.
@@ -94,19 +100,21 @@ impl Call {
     }
 
     pub(super) fn is_for_etcd(&self) -> bool {
-        self.content_type == GRPC && !self.path.starts_with("/trireme.")
+        self.path.starts_with(GATEWAY) || (self.content_type == GRPC && !self.path.starts_with("/trireme."))
     }
 
     pub(super) fn is_for_tenants(&self) -> bool {
-        self.content_type != GRPC || self.path.starts_with("/trireme.v1.Objects/")
+        (self.content_type != GRPC && !self.is_for_etcd()) || self.path.starts_with("/trireme.v1.Objects/")
     }
 
     /// An error is a finding.
     pub(super) async fn send(&self, client: Client) -> Result<Response> {
-        if self.reading == Reading::Watching {
-            return timeout(HOLD_TIME, self.exchange(client)).await.unwrap_or(Ok(Response::empty(Outcome::Served)));
+        let exchange = self.exchange(client);
+        match self.reading {
+            Reading::Watching => timeout(HOLD_TIME, exchange).await.unwrap_or(Ok(Response::empty(Outcome::Served))),
+            Reading::Slow => exchange.await,
+            Reading::Whole | Reading::Stalling => timeout(HANG_LIMIT, exchange).await.context(Incomplete("hangs"))?,
         }
-        timeout(HANG_LIMIT, self.exchange(client)).await.context(Incomplete("hangs"))?
     }
 
     async fn exchange(&self, client: Client) -> Result<Response> {
@@ -119,7 +127,7 @@ impl Call {
         let (mut head, mut frames) = response.into_parts();
         let mut body = Vec::new();
         while let Some(frame) = frames.frame().await {
-            if frame.is_err() && self.reading == Reading::Watching {
+            if frame.is_err() && matches!(self.reading, Reading::Watching | Reading::Slow) {
                 return Ok(Response::empty(Outcome::Unavailable));
             }
             match frame.context(Incomplete("broke off while its client was reading"))?.into_data() {
@@ -128,12 +136,16 @@ impl Call {
                     sleep(HOLD_TIME).await;
                     return Ok(Response::empty(Outcome::Served));
                 }
+                Ok(_) if self.reading == Reading::Slow => sleep(FRAME_PAUSE).await,
                 Ok(_) => {}
                 Err(frame) => head.headers.extend(frame.into_trailers().unwrap_or_default()),
             }
         }
         if self.content_type == GRPC {
             self.judge_grpc(&head.headers, body)
+        } else if self.is_for_etcd() && head.status == StatusCode::TOO_MANY_REQUESTS {
+            // etcd's gateway sends no Retry-After.
+            Ok(Response { outcome: Outcome::Throttled, body })
         } else {
             judge_rest(head.status, &head.headers, body)
         }

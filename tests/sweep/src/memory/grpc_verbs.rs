@@ -13,12 +13,15 @@ use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor};
 use serde_json::{Value, json};
 
-use super::call::{Call, GRPC, Reading};
+use super::call::{Call, GATEWAY, GRPC, Reading};
 use super::objects::{LABEL, Objects, Target, relabel};
 
 /// All keys that the search writes begin with this.
 pub(super) const KEY_PREFIX: &str = "/sweep/";
 const KEY_PREFIX_END: &str = "/sweep0";
+/// Its value is small enough to be copied into a response, and large enough for many copies to matter.
+const MEDIUM_KEY: &str = "/sweep/medium";
+const MEDIUM_VALUE_BYTES: usize = 15_000;
 /// The lease of the keys, in rounds where they have one.
 pub(super) const LEASE_ID: i64 = 7;
 /// Longer than any round.
@@ -47,8 +50,23 @@ pub(super) fn all(target: &Target<'_>) -> Result<Vec<Call>> {
             calls.push(call);
         }
     }
+
+    for (method, path) in [("Range", "kv/range"), ("Put", "kv/put"), ("Txn", "kv/txn")] {
+        for (variant, request) in requests(&format!("etcdserverpb.KV.{method}"), target) {
+            let verb = format!("{path} {variant}");
+            calls.push(Call::rest(verb.trim_end(), Method::POST, format!("{GATEWAY}{path}"), request.to_string()));
+        }
+    }
+    calls.push(EMPTY_OPERATIONS.clone());
     Ok(calls)
 }
+
+/// A transaction just below etcd's size limit, whose operations take two bytes each until they are decoded.
+static EMPTY_OPERATIONS: LazyLock<Call> = LazyLock::new(|| {
+    let request = TxnRequest { success: vec![RequestOp::default(); 700_000], ..Default::default() };
+    let call = from_message("etcdserverpb.KV.Txn", &request);
+    Call { verb: format!("{} of too many operations", call.verb), ..call }
+});
 
 /// The requests of a method in protobuf's JSON form, each with the name of its variant.
 fn requests(method: &str, target: &Target<'_>) -> Vec<(&'static str, Value)> {
@@ -118,7 +136,11 @@ fn requests(method: &str, target: &Target<'_>) -> Vec<(&'static str, Value)> {
         "etcdserverpb.KV.Put" => one(json!({"key": key, "value": base64(&target.stored), "prev_kv": true})),
         "etcdserverpb.KV.Txn" => {
             let read = json!({"request_range": range(json!({}))});
+            // Each level is within etcd's limit on operations.
+            let get = json!({"request_range": {"key": base64(MEDIUM_KEY)}});
+            let nested = (0..3).fold(get, |inner, _| json!({"request_txn": {"success": vec![inner; 12]}}));
             vec![
+                ("of nested reads", nested["request_txn"].clone()),
                 ("that reads twice", json!({"success": [read, read]})),
                 ("that writes and reads", json!({"success": [{"request_delete_range": {"key": key}}, read]})),
             ]
@@ -141,6 +163,14 @@ fn requests(method: &str, target: &Target<'_>) -> Vec<(&'static str, Value)> {
 
 pub(super) fn grant_lease() -> Result<Call> {
     from_json("etcdserverpb.Lease.LeaseGrant", json!({"ID": LEASE_ID, "TTL": LEASE_SECONDS}))
+}
+
+pub(super) fn put_medium_key() -> Call {
+    put_keys([MEDIUM_KEY.to_owned()], MEDIUM_VALUE_BYTES, 0)
+}
+
+pub(super) fn read_keys() -> Result<Call> {
+    from_json("etcdserverpb.KV.Range", json!({"key": base64(KEY_PREFIX), "range_end": base64(KEY_PREFIX_END)}))
 }
 
 pub(super) fn revoke_lease() -> Result<Call> {

@@ -56,6 +56,7 @@ pub(super) enum Phase {
     Fill,
     Lag,
     Verbs,
+    Readers,
     Restart,
     Join,
     Backup,

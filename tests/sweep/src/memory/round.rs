@@ -8,7 +8,9 @@ use anyhow::{Context, Result, ensure};
 use api_json::{Value, json};
 use api_kinds::path::text;
 use clap::ValueEnum;
+use futures::TryStreamExt;
 use futures::future::try_join_all;
+use futures::stream::FuturesUnordered;
 use http::Method;
 use rustix::process::Signal;
 
@@ -113,6 +115,7 @@ impl<'a> Round<'a> {
         }
         clients.retry(ADMIN, 0, &grpc_verbs::grant_lease()?).await?;
         clients.require(&lengthen_log()).await?;
+        clients.require(&grpc_verbs::put_medium_key()).await?;
         try_join_all((0..VOTERS).map(|master| masters.wait_until_current(master))).await?;
 
         let kind = objects::choose_kind(options, seeds);
@@ -147,6 +150,7 @@ impl<'a> Round<'a> {
             Phase::Fill => self.fill().await?,
             Phase::Lag => self.lag_follower().await?,
             Phase::Verbs => self.send_each_verb().await?,
+            Phase::Readers => self.rewrite_under_slow_readers().await?,
             Phase::Restart => {
                 let leader = self.masters.leader().await?;
                 self.masters.kill(leader).await?;
@@ -236,6 +240,36 @@ impl<'a> Round<'a> {
         try_join_all((0..self.options.clients).map(write)).await.map(drop)
     }
 
+    /// Gives objects and keys new versions.
+    async fn rewrite(&self, master: usize, label: char) -> Result<()> {
+        let patch = |number| Call::rest("merge patch", Method::PATCH, self.objects.path(number), relabel(label));
+        self.write_all(master, self.object_count.min(REWRITES_MAX), patch).await?;
+        self.write_all(master, self.key_batch_count.min(REWRITES_MAX), |batch| self.put_keys(batch)).await
+    }
+
+    /// Each reader keeps another generation of the store in memory. Three of them and the store would exceed the limit.
+    async fn rewrite_under_slow_readers(&self) -> Result<()> {
+        let master = self.options.draw("master of slow readers", VOTERS);
+        let reads = [Call::get("list", &self.objects.seed.collection), grpc_verbs::read_keys()?].map(|call| Call {
+            verb: format!("{}, slowly", call.verb),
+            reading: Reading::Slow,
+            ..call
+        });
+        let mut readers = FuturesUnordered::new();
+        for (client, label) in (self.options.clients..).zip(['h', 'i', 'j']) {
+            readers.extend(reads.iter().map(|call| self.clients.send(client, master, call)));
+            let read = async {
+                while readers.try_next().await?.is_some() {}
+                std::future::pending().await
+            };
+            tokio::select! {
+                result = read => return result,
+                result = self.rewrite(master, label) => result?,
+            }
+        }
+        Ok(())
+    }
+
     /// A follower is paused or down while the store is rewritten, and then catches up.
     async fn lag_follower(&self) -> Result<()> {
         let leader = self.masters.leader().await?;
@@ -249,9 +283,7 @@ impl<'a> Round<'a> {
             self.masters.kill(follower).await?;
         }
 
-        let patch = |number| Call::rest("merge patch", Method::PATCH, self.objects.path(number), relabel('b'));
-        self.write_all(leader, self.object_count.min(REWRITES_MAX), patch).await?;
-        self.write_all(leader, self.key_batch_count.min(REWRITES_MAX), |batch| self.put_keys(batch)).await?;
+        self.rewrite(leader, 'b').await?;
         let quarter_of_memory = (self.options.memory_mib << 20) as usize / 4;
         self.write_all(leader, quarter_of_memory / WRITE_BYTES, |_| lengthen_log()).await?;
 
