@@ -7,6 +7,7 @@ import hashlib
 import json
 import os
 import platform
+import re
 import shlex
 import shutil
 import subprocess
@@ -28,7 +29,8 @@ TIME_S = int(os.environ.get("SOURCE_DATE_EPOCH", "0"))
 IMAGE_USER = 65532
 # Where the package and the images have the licence notices.
 NOTICES = "usr/share/doc/trireme/NOTICES"
-# The Debian release of the offline archive's containerd. Debian 12's denies containers Unix sockets under a recent AppArmor.
+# The Debian release of the offline archive's containerd, where TRIREME_CONTAINERD names no better one. Debian 12's denies containers
+# Unix sockets under a recent AppArmor.
 CONTAINERD_RELEASE = "forky"
 PARTS = ["deb", "offline", "images"]
 CONTROL = """Package: trireme
@@ -131,6 +133,16 @@ def finish(out: Path, url: str) -> None:
     (out / "SHA256SUMS").write_text("".join(f"{digest(file)}  {file.name}\n" for file in files))
 
 
+def replace_containerd(runtime: Path, downloads: Path, architecture: str) -> None:
+    """Takes the programs from an archive of the containerd project."""
+    archives = list(downloads.glob(f"containerd-static-*-linux-{architecture}.tar.gz"))
+    if len(archives) != 1:
+        sys.exit(f"trireme: {downloads} must have one containerd-static-VERSION-linux-{architecture}.tar.gz")
+    run("tar", "-xzf", archives[0], "-C", runtime, "bin/containerd", "bin/containerd-shim-runc-v2", "bin/ctr")
+    packages = runtime / "licenses/packages"
+    packages.write_text(re.sub(r"(?m)^containerd\t.*", f"containerd\t{archives[0].name.split('-')[2]}", packages.read_text()))
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=Path)
@@ -160,6 +172,8 @@ def main() -> None:
             make_deb(binary, notices, (args.native or binary).resolve(), architecture, work / "deb", package)
         if "offline" in args.only:
             run(TREE / "deploy/node-tools.sh", offline / "runtime", architecture, CONTAINERD_RELEASE)
+            if downloads := os.environ.get("TRIREME_CONTAINERD"):
+                replace_containerd(offline / "runtime", Path(downloads), architecture)
             place(binary, offline / "trireme")
             place(TREE / "LICENSE", offline / "LICENSE")
             place(notices, offline / "NOTICES")

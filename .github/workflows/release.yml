@@ -23,8 +23,17 @@ jobs:
           grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
           grep -Fx "## ${GITHUB_REF_NAME#v}" CHANGELOG.md
       - uses: ./.github/actions/setup
+      - name: Download containerd for the offline archives
+        run: |
+          mkdir /tmp/containerd
+          cd /tmp/containerd
+          while read -r _ name; do
+            curl -fsSLO "https://github.com/containerd/containerd/releases/download/v$(echo "$name" | cut -d- -f3)/$name"
+          done <"$GITHUB_WORKSPACE/deploy/containerd.sha256"
+          sha256sum --check "$GITHUB_WORKSPACE/deploy/containerd.sha256"
       - run: ./x release
         env:
+          TRIREME_CONTAINERD: /tmp/containerd
           TRIREME_RELEASE_URL: ${{ github.server_url }}/${{ github.repository }}/releases/download/${{ github.ref_name }}
       - uses: actions/upload-artifact@v4
         with:
