@@ -56,6 +56,20 @@ class Faults(InstallationCase):
         self.passes("m1", "kubectl run after --image=a.example.test/nginx:1")
         self.passes("m1", "kubectl wait pod after --for=condition=Ready --timeout=0; kubectl logs after")
 
+    def test_a_machine_that_was_installed_a_year_ahead_serves_when_its_clock_is_set(self) -> None:
+        self.power_on("m1")
+        library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
+        self.preload("m1", library, FAKETIME)
+        flags = "--runtime-dir=/media/runtime --node-setting=rotate-server-certificates=true"
+        self.on("m1", f"echo +400d >/etc/clock; LD_PRELOAD={library} {FAKETIME} trireme install {flags}")
+        # kubectl has the real time.
+        kubectl = "kubectl --insecure-skip-tls-verify"
+        approve = f"{kubectl} get csr -o name | xargs -r {kubectl} certificate approve"
+        self.passes("m1", f"{approve}; ls /var/lib/kubelet/pki/*serv*.crt")
+        self.on("m1", "echo +0 >/etc/clock")
+        self.passes("m1", "kubectl wait node m1 --for=condition=Ready --timeout=0")
+        self.passes("m1", f"{approve}; openssl verify -CAfile /etc/trireme/tls/ca.crt /var/lib/kubelet/pki/*.crt")
+
     def test_a_single_master_outlasts_slow_syncs(self):
         self.power_on("m1")
         self.install()

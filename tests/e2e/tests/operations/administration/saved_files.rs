@@ -22,10 +22,16 @@ fn passphrases_and_client_cas_work_in_every_encoding() -> Result<()> {
     shell.run(
         r"trireme certs issue --authority=people --admin=people
         trireme certs client --authority=people --user=jane --out=jane
-        { printf '\xef\xbb\xbf'; cat people/ca.crt; } >m1/people.crt",
+        { printf '\xef\xbb\xbf'; cat people/ca.crt; } >m1/people.crt
+        { printf '\xef\xbb\xbf'; cat people/ca.key; } >m1/tokens.key",
     )?;
     shell.cluster.local(&["stop", "m1"])?;
-    shell.cluster.local(&["up", "--", "--client-ca-file={dir}/people.crt"])?;
+    shell.cluster.local(&[
+        "up",
+        "--",
+        "--client-ca-file={dir}/people.crt",
+        "--service-account-key-file={dir}/tokens.key",
+    ])?;
     shell.run("kubectl config set-credentials jane --client-certificate=jane/jane.crt --client-key=jane/jane.key")?;
     shell.says("kubectl --user=jane auth whoami", &["jane"]);
     Ok(())
