@@ -107,6 +107,12 @@ known! {
 }
 
 impl Status {
+    /// The code is gRPC's for a response that is too large. The text of a refusal would invite a second write.
+    pub(crate) const RESPONSE_LOST: Self = Self::fixed(
+        Code::ResourceExhausted,
+        "etcdserver: the request was executed, but this master has no memory for its response",
+    );
+
     /// A status with any message.
     pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
         Self { code, message: message.into() }
@@ -123,8 +129,6 @@ impl Status {
     }
 }
 
-/// etcd returns the same errors for a write that was not applied and for one with an unknown outcome, and its clients retry
-/// neither: they retry a write only when there was no connection.
 impl From<NoRoom> for Status {
     fn from(refusal: NoRoom) -> Self {
         match refusal {
@@ -140,6 +144,8 @@ impl From<panic_boundary::Panic> for Status {
     }
 }
 
+/// etcd returns the same errors for a write that was not applied and for one with an unknown outcome, and its clients retry
+/// neither: they retry a write only when there was no connection.
 impl From<ProposeError> for Status {
     fn from(error: ProposeError) -> Self {
         match error {

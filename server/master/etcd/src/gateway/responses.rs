@@ -34,7 +34,7 @@ pub(super) async fn into_json(
         ResponseContent::Failed(status) => return error_response(request_error.get().unwrap_or(&status)),
         ResponseContent::Message(message) => return translate(message, route),
         ResponseContent::LongMessage(framed) if framed.len() > message_bytes_max => {
-            return error_response(&NoRoom::TooLarge.into());
+            return error_response(&Status::RESPONSE_LOST);
         }
         ResponseContent::LongMessage(framed) => {
             let _work = account.wait_for(Stage::Work, framed.len() * TRANSLATION_FACTOR).await;

@@ -68,6 +68,15 @@ async fn a_long_transaction_and_its_events_arrive_whole() {
 }
 
 #[tokio::test]
+async fn the_gateway_does_not_call_an_applied_write_refused() {
+    let (server, _) = filled().await;
+    let (_, lines) =
+        server.json("/v3/kv/deleterange", r#"{"key": "aw==", "range_end": "bA==", "prev_kv": true}"#).await;
+    assert!(lines[0]["message"].as_str().unwrap().contains("was executed"), "{lines:?}");
+    assert_eq!(server.call::<pb::RangeResponse>("/etcdserverpb.KV/Range", all()).await.unwrap().count, 0);
+}
+
+#[tokio::test]
 async fn a_range_of_too_many_old_versions_needs_a_limit() {
     let (server, store) = filled().await;
     let delete = pb::DeleteRangeRequest { prev_kv: false, ..delete_all() };
@@ -86,6 +95,13 @@ async fn a_range_of_too_many_old_versions_needs_a_limit() {
     let page: pb::RangeResponse = pages.next().await.unwrap();
     drop(pages);
     assert_eq!((page.kvs.len(), page.more, page.count), (10, true, KEYS.into()));
+
+    let put = pb::PutRequest { key: "other".into(), ..Default::default() };
+    let ops = [Request::RequestPut(put), Request::RequestRange(before.clone())];
+    let txn =
+        pb::TxnRequest { success: ops.map(|op| pb::RequestOp { request: Some(op) }).into(), ..Default::default() };
+    let lost = server.call::<pb::TxnResponse>("/etcdserverpb.KV/Txn", txn).await.unwrap_err();
+    assert!(lost.message.contains("was executed"), "{lost:?}");
 
     let op = pb::RequestOp { request: Some(Request::RequestRange(pb::RangeRequest { limit: 5, ..before })) };
     let mut twice =
