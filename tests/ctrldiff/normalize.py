@@ -31,8 +31,8 @@ _UNORDERED_KEYS = {"endpoints", "subsets", "ports", "ownerReferences", "active",
 _HASH_LABELS = ("pod-template-hash", "controller-revision-hash", "controller.kubernetes.io/hash")
 # Trireme's docs/reference/differences.md names these.
 _DOCUMENTED = {"endpoints.kubernetes.io/last-change-trigger-time", "RegisteredNode", "RemovingNode"}
-# kube-controller-manager reports these when it loses a race with its own cache.
-_RACE_EVENTS = {"FailedToUpdateEndpoint", "FailedToUpdateEndpointSlices", "FailedToCreateEndpoint", "FailedUpdate"}
+# Stock components report these when they lose a race with their own caches.
+_RACE_EVENTS = {"FailedToUpdateEndpoint", "FailedToUpdateEndpointSlices", "FailedToCreateEndpoint", "FailedUpdate", "ClusterIPNotAllocated"}
 
 
 class Normalizer:
