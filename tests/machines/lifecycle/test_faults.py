@@ -62,10 +62,11 @@ class Faults(InstallationCase):
         self.preload("m1", library, FAKETIME)
         flags = "--runtime-dir=/media/runtime --node-setting=rotate-server-certificates=true"
         self.on("m1", f"echo +400d >/etc/clock; LD_PRELOAD={library} {FAKETIME} trireme install {flags}")
-        # kubectl has the real time.
+        # kubectl has the real time, which `kubectl certificate approve` would write.
         kubectl = "kubectl --insecure-skip-tls-verify"
-        approve = f"{kubectl} get csr -o name | xargs -r {kubectl} certificate approve"
-        self.passes("m1", f"{approve}; ls /var/lib/kubelet/pki/*serv*.crt")
+        approval = '{"status": {"conditions": [{"type": "Approved", "status": "True"}]}}'
+        approve = f"{kubectl} get csr -o name | xargs -rn1 {kubectl} patch --subresource=approval --type=merge -p '{approval}'"
+        self.passes("m1", f"{approve}; ls /var/lib/kubelet/pki/kubelet-serving.crt")
         self.on("m1", "echo +0 >/etc/clock")
         self.passes("m1", "kubectl wait node m1 --for=condition=Ready --timeout=0")
         self.passes("m1", f"{approve}; openssl verify -CAfile /etc/trireme/tls/ca.crt /var/lib/kubelet/pki/*.crt")
