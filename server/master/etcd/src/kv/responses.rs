@@ -66,18 +66,13 @@ impl EtcdApi {
         mut applied: AppliedTxn,
         deadline: Instant,
     ) -> Result<LazyMessage, Status> {
-        let has_written = is_write(&applied.result);
-        let explain = |status: Status| {
-            if has_written && status.code == Code::ResourceExhausted { Status::RESPONSE_LOST } else { status }
-        };
         let mut room = applied.room;
         let mut responses: Vec<_> = applied.result.responses.iter_mut().collect();
         while let Some(response) = responses.pop() {
             match response {
                 OpResponse::PastRange(read) => {
-                    let (found, grown) = Box::pin(self.read_range(read, &self.store.snapshot(), room, deadline))
-                        .await
-                        .map_err(explain)?;
+                    let (found, grown) =
+                        Box::pin(self.read_range(read, &self.store.snapshot(), room, deadline)).await?;
                     *response = OpResponse::Range(found);
                     room = Some(grown);
                 }
@@ -85,7 +80,7 @@ impl EtcdApi {
                 _ => {}
             }
         }
-        let before = applied.revision - u64::from(has_written);
+        let before = applied.revision - u64::from(is_write(&applied.result));
         let mut builder = TxnResponseBuilder { before, has_written: false };
         let mut response = builder.txn(request, applied.result, self.header(applied.revision))?;
         response.room = room;

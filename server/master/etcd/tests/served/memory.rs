@@ -101,7 +101,7 @@ async fn a_range_of_too_many_old_versions_needs_a_limit() {
     let txn =
         pb::TxnRequest { success: ops.map(|op| pb::RequestOp { request: Some(op) }).into(), ..Default::default() };
     let lost = server.call::<pb::TxnResponse>("/etcdserverpb.KV/Txn", txn).await.unwrap_err();
-    assert!(lost.message.contains("was executed"), "{lost:?}");
+    assert_eq!(lost.message, "etcdserver: request timed out", "an applied write is not called refused");
 
     let op = pb::RequestOp { request: Some(Request::RequestRange(pb::RangeRequest { limit: 5, ..before })) };
     let mut twice =
