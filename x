@@ -575,9 +575,19 @@ cmd_rig() { ## rig [-only PARTS] [-programs trireme,etcd] rack|zones|limit|regio
 }
 
 cmd_ctrldiff() { ## ctrldiff [--seed N] [--only PATTERN]: compare the controllers and the scheduler with Kubernetes' own
-  prepare_comparison; PYTHONPATH=$here/tests exec python3 -m ctrldiff "$@"; }
+  prepare_reference kube-{apiserver,controller-manager,scheduler}; PYTHONPATH=$here/tests exec python3 -m ctrldiff "$@"; }
 cmd_kubediff() { ## kubediff [--seed N] [--parts PARTS]: compare responses and watch events with kube-apiserver's
-  prepare_comparison; PYTHONPATH=$here/tests exec python3 -m kubediff "$@"; }
+  prepare_reference kube-apiserver; PYTHONPATH=$here/tests exec python3 -m kubediff "$@"; }
+
+# Beside an older Kubernetes than Trireme follows, each new seed finds more of what Kubernetes itself has changed.
+prepare_reference() {
+  local program path
+  prepare_comparison
+  for program; do
+    has go && path=$(tests/conformance/build.sh "$program") || { say "Go did not build $program, so the reference is an older one"; return; }
+  done
+  PATH=${path%/*}:$PATH
+}
 
 cmd_etcd() { ## etcd [--only PATTERN] [--jobs N]: etcd's own end-to-end tests, with this binary as etcd; needs Go
   has go || die "etcd's tests need Go 1.26 or newer"

@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
-# Prints the path of Kubernetes' e2e.test. If there is none, builds it from the Go module proxy.
+# build.sh [PROGRAM]: prints the path of Kubernetes' e2e.test, or of a program such as kube-apiserver. If there is none, builds it from the Go module proxy.
 set -euo pipefail
 version=v1.37.2
 output=$(realpath -m "${E2E_TEST:-${XDG_CACHE_HOME:-$HOME/.cache}/trireme/e2e-$version.test}")
+program=${1:-e2e.test}
+[ $# = 0 ] || output=${XDG_CACHE_HOME:-$HOME/.cache}/trireme/kubernetes-$version/$program
 echo "$output"
 [ ! -x "$output" ] || exit 0
 exec >&2
 command -v go >/dev/null || { echo "trireme: Go is needed to build e2e.test; or name one in E2E_TEST"; exit 2; }
-echo "trireme: building e2e.test once (20 to 30 CPU-minutes; kept as $output)"
+echo "trireme: building $program once (up to 30 CPU-minutes; kept as $output)"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"
@@ -23,6 +25,11 @@ source=$(go env GOMODCACHE)/k8s.io/kubernetes@$version
   echo "require k8s.io/kubernetes $version"
   sed -n "s#^\t\(k8s.io/[a-z-]*\) => ./staging/.*#replace \1 => \1 v0.${version#v1.}#p" "$source/go.mod"
 } >go.mod
+if [ $# != 0 ]; then
+  CGO_ENABLED=0 go build -mod=mod -ldflags "-s -w -X k8s.io/component-base/version.gitVersion=$version" \
+    -o "$output" "k8s.io/kubernetes/cmd/$program"
+  exit
+fi
 {
   printf '//go:build tools\n\npackage tools\n\nimport _ "k8s.io/kubernetes/test/e2e"\n'
   grep -oE '"k8s.io/kubernetes/test/[a-z0-9/.-]+"' "$source/test/e2e/e2e_test.go" | sed 's/^/import _ /'

@@ -18,10 +18,14 @@ _INTENDED = {
         r'other managedFields .*"f:drivers": {}.* -> =\[\]$',
         r"\| 422 \S+webhookClientConfig.service.name .* -> 422 \S+service.namespace ",
         r"\| 422 \S+clientConfig.service.name(space)? \(Required[^;]* -> 422 \S+service.name(space)? \(Required[^;]*$",
-        r"\.(all|any|one)Of = \[\] \| accepts what the reference refuses",
         r'ServiceAccount v1 \| secrets.* other managedFields \| =\[\] -> .*"k:{}"',
         r"^watch \| Namespace v1 \| delete .*\| \S+finalizers\[0\]=(\S+); \S+=(\S+) -> \S+finalizers\[0\]=\2; \S+=\1$",
     ],
+    "an empty list or map is the same as none": [
+        r"(\.(all|any|one)Of|Schema\.enum|spec\.(devices|sharedCounters)) = \[\] \| accepts what the reference refuses",
+        r" = (\[\]|{}) \| other defaults \| metadata.generation=2 -> metadata.generation=1$",
+    ],
+    "a CRD's conditions have a generation": [_CRD_EVENTS + r"delete.*\| (\S+observedGeneration=absent;? )+->"],
     "a Service is validated before anything is allocated": [r"^create \| Service .*other field path .*nodePort \(Duplicate\).* -> 422"],
     "accepted by an earlier release": [r"^field selector \| (ReplicaSet .* status.replicas|PodCertificateRequest .* metadata.namespace)"],
     "Trireme's own roles": [r"^default objects .*trireme:.* extra ", r"SelfSubjectRulesReview .* -> status.nonResourceRules.*openid"],
@@ -70,7 +74,6 @@ _CHANGED_SINCE_1_34 = {
         r"refuses what the reference accepts .*allocatedResourcesStatus",
         r"CSINode .* status=absent -> status={}$",
         r"HorizontalPodAutoscaler .*\| \S*metadata.generation=absent -> \S+$",
-        _CRD_EVENTS + r"delete.*\| (\S+observedGeneration=absent;? )+->",
     ],
     "validation, defaults and warnings": [
         r'^CRD schemas .*(k8s-(long|short)-name|"int32"}: 2147483648|set for items of type)',
