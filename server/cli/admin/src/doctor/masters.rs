@@ -1,4 +1,4 @@
-//! Checks of the masters: quorum, keys, certificates, backups, ports and clocks.
+//! Checks of the masters: quorum, store, keys, certificates, backups, ports and clocks.
 
 use api_kube::Options;
 use futures::future::join_all;
@@ -38,6 +38,14 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
         "quorum",
         format!("{} leads; voters: {voters}, of which {} may fail", leader.name, voters.saturating_sub(1) / 2),
     );
+
+    if let Some(full) = reports.iter().find(|report| report.is_store_full) {
+        let text = format!("it has reached the memory budget of {}, and refuses writes that grow it", full.name);
+        findings.problem("store", text, "delete objects, or give the masters more memory: docs/operate/full-store.md");
+    }
+    if let Some(why) = &leader.write_refusal {
+        findings.problem("store", format!("it refuses writes: {why}"), "read the leader's log");
+    }
 
     for report in &reports {
         let name = &report.name;
@@ -144,6 +152,8 @@ mod tests {
             ("term", json!(1), None),
             ("leads", json!(false), Some("no master leads")),
             ("ready", json!(false), Some("m1 does not serve")),
+            ("isStoreFull", json!(true), Some("the memory budget of m1")),
+            ("writeRefusal", json!("disks are full"), Some("it refuses writes: disks are full")),
             ("otherClusters", json!([{"relation": "successor", "source": "n1"}]), Some("was restored or recovered")),
             ("backups", json!(null), Some("none are scheduled")),
             ("backups", json!({"everyS": 100, "lastS": 700}), Some("is overdue")),

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use raft_node::Node;
 use raft_state::store::Store;
+use raft_state::store::memory_budget::MemoryUsage;
 use trireme_metrics::process;
 use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::MasterIdentity;
@@ -154,6 +155,8 @@ impl MasterStatus {
             history_bytes: self.requests.history.size_bytes.get(),
             history_budget_bytes: self.requests.history.budget_bytes.get(),
             counts_derived_data: true,
+            is_store_full: self.node.memory_usage().is_some_and(MemoryUsage::is_full),
+            write_refusal: status.refusal.map(|refusal| refusal.message),
             history_age_s: self.requests.history.age_seconds.get(),
             objects: store::counts(&snapshot).filter(|(_, count)| *count > 0).collect(),
             manager: self.manager.report(),

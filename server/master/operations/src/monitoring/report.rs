@@ -65,6 +65,10 @@ pub struct MasterReport {
     pub history_budget_bytes: u64,
     /// Whether the store's size includes derived data. It does not up to 0.3.0.
     pub counts_derived_data: bool,
+    /// Whether the store has reached its memory budget.
+    pub is_store_full: bool,
+    /// Why else it refuses writes: full disks, or states that differ.
+    pub write_refusal: Option<String>,
     /// How far back the history reaches.
     pub history_age_s: u64,
     /// Objects stored, by `<resource>.<group>`; what there is none of is left out.
