@@ -107,12 +107,6 @@ known! {
 }
 
 impl Status {
-    /// The code is gRPC's for a response that is too large. The text of a refusal would invite a second write.
-    pub(crate) const RESPONSE_LOST: Self = Self::fixed(
-        Code::ResourceExhausted,
-        "etcdserver: the request was executed, but this master has no memory for its response",
-    );
-
     /// A status with any message.
     pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
         Self { code, message: message.into() }

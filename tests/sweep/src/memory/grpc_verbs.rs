@@ -57,6 +57,10 @@ pub(super) fn all(target: &Target<'_>) -> Result<Vec<Call>> {
             calls.push(Call::rest(verb.trim_end(), Method::POST, format!("{GATEWAY}{path}"), request.to_string()));
         }
     }
+    for (_, request) in requests("etcdserverpb.Watch.Watch", target) {
+        let call = Call::rest("gateway watch", Method::POST, format!("{GATEWAY}watch"), request.to_string());
+        calls.push(Call { reading: Reading::Watching, ..call });
+    }
     calls.push(EMPTY_OPERATIONS.clone());
     Ok(calls)
 }

@@ -9,6 +9,7 @@ mod json;
 mod requests;
 mod responses;
 mod routes;
+mod transcoder;
 
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 
 use std::task::{Context, Poll, ready};
 
-use api_memory::{Account, NoRoom, Stage};
+use api_memory::{Account, NoRoom};
 use bytes::{Bytes, BytesMut};
 use futures::future::poll_fn;
 use http::header::CONTENT_TYPE;
@@ -10,14 +10,14 @@ use http::{HeaderValue, Response, StatusCode};
 use serde_json::json;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::json;
 use super::requests::RequestError;
 use super::routes::Route;
-use crate::grpc::{self, Body, FrameStream, ResponseContent};
+use super::transcoder::{self, Transcoder};
+use crate::grpc::{self, Body, FrameStream, LazyMessage, ResponseContent};
 use crate::status::{Code, Status};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
-/// A message, its decoded form and its JSON take about this many times its length.
+/// A line of a stream is in one piece. The message and its JSON take about this many times its length.
 const TRANSLATION_FACTOR: usize = 4;
 
 /// Translates a response. An error in the request's JSON takes precedence over the status of the call, which only follows
@@ -33,12 +33,10 @@ pub(super) async fn into_json(
     let source = match grpc::into_content(response) {
         ResponseContent::Failed(status) => return error_response(request_error.get().unwrap_or(&status)),
         ResponseContent::Message(message) => return translate(message, route),
-        ResponseContent::LongMessage(framed) if framed.len() > message_bytes_max => {
-            return error_response(&Status::RESPONSE_LOST);
-        }
         ResponseContent::LongMessage(framed) => {
-            let _work = account.wait_for(Stage::Work, framed.len() * TRANSLATION_FACTOR).await;
-            return translate(framed.into_bytes().slice(grpc::PREFIX_LEN..), route);
+            let transcoder = Transcoder::new(route.output.clone(), framed.len() - grpc::PREFIX_LEN);
+            let object = LongObject { framed, prefix_bytes: grpc::PREFIX_LEN, transcoder };
+            return respond(StatusCode::OK, Body::lines(Box::new(object)));
         }
         ResponseContent::Stream(source) => source,
     };
@@ -61,7 +59,7 @@ pub(super) async fn into_json(
 
 fn translate(message: Bytes, route: &Route) -> Response<Body> {
     let mut text = Vec::new();
-    match json::encode(message, &route.output, &mut text) {
+    match transcoder::encode(message, &route.output, &mut text) {
         Ok(()) => respond(StatusCode::OK, Body::plain(text)),
         Err(status) => error_response(&status),
     }
@@ -98,6 +96,25 @@ fn http_status(code: Code) -> StatusCode {
         Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
         Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
         Code::Unknown | Code::Internal | Code::DataLoss => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+/// A long message, which is translated as the client reads it.
+struct LongObject {
+    framed: Box<LazyMessage>,
+    /// What the next chunk has of gRPC's prefix.
+    prefix_bytes: usize,
+    transcoder: Transcoder,
+}
+
+impl FrameStream for LongObject {
+    fn poll_next(&mut self, _: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
+        Poll::Ready(self.framed.next_chunk().map(|chunk| {
+            let mut text = Vec::new();
+            self.transcoder.push(chunk.slice(std::mem::take(&mut self.prefix_bytes)..), &mut text)?;
+            // Only its length counts in the pool.
+            Ok(text.into_boxed_slice().into())
+        }))
     }
 }
 
@@ -141,7 +158,7 @@ impl JsonLines {
 
     fn line(&self, message: Bytes) -> Result<Bytes, Status> {
         let mut text = br#"{"result":"#.to_vec();
-        json::encode(message, &self.route.output, &mut text)?;
+        transcoder::encode(message, &self.route.output, &mut text)?;
         text.extend_from_slice(b"}\n");
         Ok(text.into())
     }
@@ -154,6 +171,10 @@ struct StartedStream {
 }
 
 impl FrameStream for StartedStream {
+    fn needs_whole_chunks(&self) -> bool {
+        true
+    }
+
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
         if let Some(first) = self.first.take() {
             return Poll::Ready(Some(Ok(first)));

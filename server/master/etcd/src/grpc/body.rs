@@ -23,6 +23,11 @@ const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 pub(crate) trait FrameStream: Send {
     /// The next frames; `None` when the stream ends with success. Only a message of several MiB comes in parts.
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>>;
+
+    /// Whether clients take each HTTP chunk for a message.
+    fn needs_whole_chunks(&self) -> bool {
+        false
+    }
 }
 
 /// The body of a gRPC or an HTTP response.
@@ -83,7 +88,7 @@ impl Body {
         };
         let mut work = account.empty(Stage::Work);
         work.resize(made_bytes);
-        let is_lines = matches!(self.0, BodyContent::Lines(_));
+        let is_lines = matches!(&self.0, BodyContent::Lines(source) if source.needs_whole_chunks());
         let delivery = Delivery::paced(self, work);
         Self(BodyContent::Paced(Box::new(if is_lines { delivery.unsplit() } else { delivery })))
     }

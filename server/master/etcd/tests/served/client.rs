@@ -159,7 +159,12 @@ impl TestServer {
     pub async fn json(&self, path: &str, body: &str) -> (u16, Vec<Value>) {
         let response = self.post(path, body).await;
         let status = response.status().as_u16();
-        let bytes = response.into_body().collect().await.unwrap().to_bytes();
+        // A frame counts in the server's pool until it is dropped.
+        let mut body = response.into_body();
+        let mut bytes = Vec::new();
+        while let Some(frame) = body.frame().await {
+            bytes.extend_from_slice(frame.unwrap().data_ref().unwrap());
+        }
         let lines = serde_json::Deserializer::from_slice(&bytes).into_iter().map(Result::unwrap);
         (status, lines.collect())
     }

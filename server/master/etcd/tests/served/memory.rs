@@ -68,12 +68,19 @@ async fn a_long_transaction_and_its_events_arrive_whole() {
 }
 
 #[tokio::test]
-async fn the_gateway_does_not_call_an_applied_write_refused() {
+async fn the_gateway_streams_a_response_larger_than_the_pool() {
     let (server, _) = filled().await;
-    let (_, lines) =
-        server.json("/v3/kv/deleterange", r#"{"key": "aw==", "range_end": "bA==", "prev_kv": true}"#).await;
-    assert!(lines[0]["message"].as_str().unwrap().contains("was executed"), "{lines:?}");
-    assert_eq!(server.call::<pb::RangeResponse>("/etcdserverpb.KV/Range", all()).await.unwrap().count, 0);
+    let keys = r#""key": "aw==", "range_end": "bA==""#;
+    let ops = format!(r#"{{"request_range": {{{keys}}}}}, {{"request_delete_range": {{{keys}, "prev_kv": true}}}}"#);
+    let (status, lines) = server.json("/v3/kv/txn", &format!(r#"{{"success": [{ops}]}}"#)).await;
+    assert_eq!((status, lines.len()), (200, 1));
+
+    let results = &lines[0]["responses"];
+    let pairs = &results[0]["response_range"]["kvs"];
+    let lengths: Vec<_> = pairs.as_array().unwrap().iter().map(|pair| pair["value"].as_str().unwrap().len()).collect();
+    assert_eq!(lengths, [VALUE_BYTES / 3 * 4; KEYS as usize]);
+    assert!(*pairs == results[1]["response_delete_range"]["prev_kvs"]);
+    assert_eq!(results[1]["response_delete_range"]["deleted"], KEYS.to_string());
 }
 
 #[tokio::test]
