@@ -20,6 +20,7 @@ class CaRotation(InstallationCase):
         with self.undisturbed():
             self.on("m2", "trireme certs rotate-ca")
             self.on("m1", "kubectl --kubeconfig=/tmp/jane auth whoami")
+            earlier_token = json.loads(self.on("m1", "trireme cluster add -o json"))["token"]
             self.assertIn("n2 is not ready. It gets the new CA when it is back", self.on("m1", "trireme certs retire-ca"))
             self.fails("m1", "kubectl --kubeconfig=/tmp/jane auth whoami", "Unauthorized")
         new = self.on("m1", f"cat {TLS}/ca.crt")
@@ -31,7 +32,7 @@ class CaRotation(InstallationCase):
                                      ("kube-system", "extension-apiserver-authentication", "client-ca-file")):
             self.assertEqual(json.loads(self.on("m1", f"kubectl get -n {namespace} configmap {name} -o json"))["data"][key], new)
         self.the_old_ca_makes_no_node()
-        self.a_master_that_joins_is_trusted_by_clients_of_the_old_ca()
+        self.a_master_that_joins_is_trusted_by_clients_of_the_old_ca(earlier_token)
 
         self.machines.boot_systemd("n2")
         for name in ("m1", "m2", "n1", "n2"):
@@ -44,11 +45,14 @@ class CaRotation(InstallationCase):
         for name in ("m1", "m2", "m3"):
             self.on(name, "systemctl restart trireme-server; kubectl create configmap after-$(hostname)")
 
-    def a_master_that_joins_is_trusted_by_clients_of_the_old_ca(self):
+    def a_master_that_joins_is_trusted_by_clients_of_the_old_ca(self, earlier_token):
         self.machines.addresses["m4"] = "172.31.0.20"
         self.machines.boot_systemd("m4")
         token = json.loads(self.on("m1", "trireme cluster add -o json"))["token"]
-        self.on("m4", f"trireme install --no-node --join={self.machines.addresses['m1']} --token={token}")
+        join = f"trireme install --no-node --join={self.machines.addresses['m1']} --token="
+        # A token's last part is the hash of the CA, which anybody can replace.
+        self.fails("m4", join + earlier_token[:-64] + token[-64:], "the token is unknown")
+        self.on("m4", join + token)
         self.passes("m1", "curl --fail --cacert /tmp/old/ca.crt https://172.31.0.20:6443/readyz")
 
     def the_old_ca_makes_no_node(self):

@@ -3,21 +3,31 @@
 //! Nodes ask here and do not read `kube-root-ca.crt`, which users of a namespace can change.
 
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use api_rest::Status;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Extension, Json, Router};
+use raft_node::Node;
+use raft_state::Command;
+use raft_state::store::{ReadLevel, Store};
 use trireme_https::connection_identity::ClusterCertificate;
 use trireme_pki::protocol::{CA_PATH, CaStatus};
 use trireme_pki::rotation::{CaFiles, CaWatch};
 
+/// Enough for an election between distant masters with slow disks.
+const STORE_LIMIT: Duration = Duration::from_secs(30);
+
+type Parts = State<(Arc<Node>, CaWatch, PathBuf)>;
+
 /// A master's route.
-pub fn router(ca: CaWatch, tls_dir: PathBuf) -> Router {
-    Router::new().route(CA_PATH, get(status).post(install)).with_state((ca, tls_dir))
+pub fn router(node: Arc<Node>, ca: CaWatch, tls_dir: PathBuf) -> Router {
+    Router::new().route(CA_PATH, get(status).post(install)).with_state((node, ca, tls_dir))
 }
 
-async fn status(State((ca, _)): State<(CaWatch, PathBuf)>) -> Json<CaStatus> {
+async fn status(State((_, ca, _)): Parts) -> Json<CaStatus> {
     let ca = ca.borrow().clone();
     Json(CaStatus {
         is_rotated: ca.authority.as_ref().is_some_and(|it| it.has_successor() || it.has_predecessor()),
@@ -29,7 +39,7 @@ async fn status(State((ca, _)): State<(CaWatch, PathBuf)>) -> Json<CaStatus> {
 
 /// Writes the files. The master takes them up as it does all new certificates.
 async fn install(
-    State((_, tls_dir)): State<(CaWatch, PathBuf)>,
+    State((node, _, tls_dir)): Parts,
     shown: Option<Extension<ClusterCertificate>>,
     request: axum::extract::Request,
 ) -> Result<Json<()>, Status> {
@@ -45,5 +55,20 @@ async fn install(
     let written = tokio::task::spawn_blocking(move || files.install(&tls_dir)).await.map_err(Status::internal)?;
     written.map_err(|error| Status::bad_request(format!("{error:#}")))?;
     tracing::info!(user = shown.certificate.user, serial = shown.certificate.serial, "replaced the CA's files");
+    delete_join_tokens(&node).await.map_err(|error| Status::internal(format!("deleting join tokens: {error}")))?;
     Ok(Json(()))
+}
+
+/// Only the client checks the CA that a token names. A thief of the old key would otherwise join later, and get the new one.
+async fn delete_join_tokens(node: &Node) -> anyhow::Result<()> {
+    /// Their commands stay far below the size of a log entry.
+    const TOKENS_PER_ENTRY: usize = 1000;
+    let deadline = Instant::now() + STORE_LIMIT;
+    let state = node.read(ReadLevel::Linearizable, deadline).await?;
+    let deletions: Vec<_> =
+        state.cluster_metadata().tokens().map(|(id, _)| Command::JoinToken { id: id.clone(), token: None }).collect();
+    for batch in deletions.chunks(TOKENS_PER_ENTRY) {
+        node.propose(batch.to_vec(), deadline).await?;
+    }
+    Ok(())
 }

@@ -218,7 +218,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     };
     let node_monitor = controllers.includes(selection::NODE_LIFECYCLE).then(|| monitor.run(opened_tunnels).boxed());
     let router = router.merge(node_renewal::router(node.clone(), ca.clone()));
-    let router = trireme_upgrade::with_inbox(router.merge(ca_rotation::router(ca.clone(), tls_dir)));
+    let router = trireme_upgrade::with_inbox(router.merge(ca_rotation::router(node.clone(), ca.clone(), tls_dir)));
     let router =
         router.merge(tunnels.router()).merge(trireme_grpc::objects_router(api.clone())).merge(api.clone().router());
     let (timers, timers_route) = TimerTransfer::new(store.clone(), status.clone());
