@@ -40,15 +40,23 @@ class Disasters(DatabaseCase):
         self.check_rows("new")
 
     def test_a_stolen_key_is_replaced(self) -> None:
-        self.follow("m1", "stolen-key.md", "[1-4]")
+        self.follow("m1", "stolen-key.md", "[12]")
+        token = self.on("m1", "kubectl create token default").strip()
+        self.follow("m1", "stolen-key.md", "[34]")
+        self.assertNotIn("bootstrap-token", self.on("m1", "kubectl -n kube-system get secrets"))
+
+        # Step 4 repeats step 2, for a token that was created while the old CA was valid.
+        self.follow("m1", "stolen-key.md", "[25]")
+        self.fails("m1", f"curl --fail --cacert /etc/trireme/tls/ca.crt --oauth2-bearer {token} https://127.0.0.1:6443/api", "401")
+
         self.wait_for_backup("m1")
-        self.follow("m1", "stolen-key.md", "5")
+        self.follow("m1", "stolen-key.md", "6")
         self.assertFalse(self.accepts_old_client("m1"))
         self.check_rows()
 
     def test_a_stolen_ca_is_not_restored(self) -> None:
         self.replace_machine()
         self.follow("new", "stolen-key.md", "Restore under a new CA")
-        self.follow("new", "stolen-key.md", "[45]")
+        self.follow("new", "stolen-key.md", "[4-6]")
         self.assertFalse(self.accepts_old_client("new"))
         self.check_rows("new")
