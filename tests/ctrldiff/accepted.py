@@ -40,10 +40,12 @@ _DOCUMENTED = [
     r"^stateful_set_claims.*\(Foreground\) ControllerRevision count: 1 -> 0",
     r'^budget_walk.* change StatefulSet app ."replicas": \d+. PodDisruptionBudget status',
     r"^endpoints_walk.*, published (Endpoints subsets|EndpointSlice (endpoints|count))",
+    r"^garbage_beside_add_on.* ConfigMap/of-db events ConfigMap count: 0 -> 1",
     r"^cron_job_walk.* Event/CronJob Normal (SawCompletedJob \(extra|MissingJob \(missing)",
 ]
 # Kubernetes changed these after 1.34.
 _NEWER = [
+    r"ResourceClaim metadata.ownerReferences: true -> absent",
     r'"suspend": true. Job status.startTime: "TIME" -> absent',
     r"status.conditions.ScalingActive: .*multiple HPAs.* -> .*more than one HPA",
     # A change of a pod's own labels makes the scheduler retry it.

@@ -15,6 +15,7 @@ fn pod_with_device() -> (Cluster, String) {
     let [name] = &cluster.names("resourceclaims")[..] else { panic!("not one claim") };
     assert_eq!(cluster.get("pods/train")["status"]["resourceClaimStatuses"][0]["resourceClaimName"], *name);
     let claim = format!("resourceclaims/{name}");
+    assert!(cluster.get(&claim)["metadata"]["ownerReferences"][0]["blockOwnerDeletion"].is_null());
     cluster.patch(&claim, json!({"metadata": {"finalizers": ["resource.kubernetes.io/delete-protection"]}}));
     let device = json!({"request": "gpu", "driver": "gpu.example.com", "pool": "a", "device": "gpu-0"});
     cluster.set_status(&claim, json!({"allocation": {"devices": {"results": [device]}}}));

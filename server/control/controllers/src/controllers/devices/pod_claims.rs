@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_kinds::pod::POD;
 use api_kinds::resource::claim::{RESOURCE_CLAIM, RESOURCE_CLAIM_TEMPLATE};
 use api_types::core::{self, PodResourceClaimStatus, PodStatus};
+use api_types::meta::ObjectMeta;
 use api_types::resource::{ResourceClaim, ResourceClaimStatus, ResourceClaimTemplate};
 use api_types::{View as _, fill, typed};
 
-use crate::controllers::ownership::metadata_from_template;
 use crate::objects::{Object, Pod};
 use crate::size::PLAN_BYTES_MAX;
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
@@ -98,7 +98,13 @@ fn generate(view: &View, pod: &Pod, now: &Now) -> Plan {
 /// The creation of a claim; `None` when the template does not exist.
 fn create(view: &View, pod: &Pod, name: &str, template: &str) -> Option<Intent> {
     let template = view.read::<ResourceClaimTemplate>(&Key::new(&pod.meta.namespace, template))?;
-    let mut metadata = metadata_from_template(template.spec().metadata(), &POD, &pod.meta);
+    // A claim is released only when its pod has ended, so it must not block the pod's deletion in the foreground.
+    let mut metadata = typed!(ObjectMeta {
+        namespace: pod.meta.namespace,
+        owner_references: [{ api_version: "v1", kind: POD.kind, name: pod.meta.name, uid: pod.meta.uid, controller: true }],
+    });
+    metadata.copy_from(template.spec().metadata(), ObjectMeta::LABELS);
+    metadata.copy_from(template.spec().metadata(), ObjectMeta::ANNOTATIONS);
     // With the random suffix the name fits a label's 63 characters, and still shows both parts.
     let shortened = format!("{:.36}", pod.meta.name);
     metadata.set_generate_name(format!("{}-{name:.20}-", shortened.trim_end_matches('.')));
