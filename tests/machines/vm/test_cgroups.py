@@ -9,8 +9,10 @@ from cluster import TREE
 from installation import REGISTRIES, InstallationCase
 
 IDLE = "trap exit TERM; sleep 9999 & wait"
-# As in a privileged container: every process is in the root of a private cgroup namespace.
-CONTAINER = "systemd-run --scope --property=Delegate=yes unshare --cgroup --mount --net --pid --fork --mount-proc sh -ec"
+# As in a privileged container: every process is in the root of a private cgroup namespace, and their parent is outside.
+CONTAINER = """systemd-run --scope --property=Delegate=yes unshare --mount --net --pid --fork --mount-proc sh -ec '
+if [ -e /sys/fs/cgroup/cgroup.controllers ]; then mkdir /sys/fs/cgroup/container; echo 0 >/sys/fs/cgroup/container/cgroup.procs; fi
+exec unshare --cgroup sh -ec "$0"'"""
 JOB = """if [ -e /sys/fs/cgroup/cgroup.controllers ]; then umount --lazy /sys/fs/cgroup; mount -t cgroup2 cgroup2 /sys/fs/cgroup; fi
 bash -e /tmp/delegate.sh
 mkdir /run/job; mount -t tmpfs job /run/job; cd /run/job; mount --make-rshared /; ip link set lo up
