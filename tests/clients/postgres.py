@@ -105,7 +105,9 @@ def test() -> None:
         assert load.poll() is None, "an insert has failed"
         assert leader_key() == first, "the leader's key or its lease has changed"
         assert request(f"http://{ADDRESSES[0]}:8008/primary", None)["timeline"] == 1
-        anonymous = run("curl", "--cacert", "ca.crt", "--data", '{"key": "YQ=="}', f"https://{ADDRESSES[0]}:2379/v3/kv/put")
-        assert "user name is empty" in anonymous, anonymous
+        # The refusal races with the body of the request.
+        for _ in range(100):
+            anonymous = run("curl", "--cacert", "ca.crt", "--data", '{"key": "YQ=="}', f"https://{ADDRESSES[0]}:2379/v3/kv/put")
+            assert "user name is empty" in anonymous, anonymous
 
     members.move_in_and_back(check)

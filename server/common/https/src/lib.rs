@@ -7,7 +7,7 @@ pub mod catch_up;
 pub mod client_authentication;
 pub mod connection_identity;
 mod containment;
-mod drained_body;
+pub mod drained_body;
 pub mod https_server;
 pub mod middleware;
 mod write_batching;

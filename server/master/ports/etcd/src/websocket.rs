@@ -10,7 +10,6 @@ use http::header::{
 use http::request::Parts;
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use panic_boundary::{Part, contain_future};
@@ -22,14 +21,14 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
 /// Whether a request opens a WebSocket.
-pub(crate) fn is_requested(request: &Request<Incoming>) -> bool {
+pub(crate) fn is_requested(request: &Request<axum::body::Body>) -> bool {
     request.version() == Version::HTTP_11
         && request.headers().get(UPGRADE).is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
         && request.headers().contains_key(SEC_WEBSOCKET_KEY)
 }
 
 /// Accepts a request that [`is_requested`], and serves its call in a task.
-pub(crate) fn accept(api: Arc<EtcdApi>, mut request: Request<Incoming>) -> Response<Body> {
+pub(crate) fn accept(api: Arc<EtcdApi>, mut request: Request<axum::body::Body>) -> Response<Body> {
     let upgrade = hyper::upgrade::on(&mut request);
     let (mut parts, _) = request.into_parts();
     let mut response = Response::builder()
