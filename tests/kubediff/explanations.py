@@ -14,6 +14,7 @@ _INTENDED = {
         r'"type": "string", "x-kubernetes-int-or-string": true.* other managedFields',
         r'^table .* ParamRef="&LabelSelector',
         r"\| 20[01] accepted -> 422 \S+nodePort .* not in the valid range",
+        r'"1Ei": must be an integer -> 20',
         r"definitions = {} .* -> 201",
         r'other managedFields .*"f:drivers": {}.* -> =\[\]$',
         r"\| 422 \S+webhookClientConfig.service.name .* -> 422 \S+service.namespace ",
@@ -23,7 +24,8 @@ _INTENDED = {
     ],
     "an empty list or map is the same as none": [
         r"(\.(all|any|one)Of|Schema\.enum|spec\.(devices|sharedCounters)) = \[\] \| accepts what the reference refuses",
-        r" = (\[\]|{}) \| other defaults \| metadata.generation=2 -> metadata.generation=1$",
+        r" = (\[\]|{}) \| accepts what the reference refuses \| 422 \S+ \(Forbidden\)[^;]* -> 20",
+        r'( = (\[\]|{})|caBundle = "") \| other defaults \| metadata.generation=2 -> metadata.generation=1$',
     ],
     "a CRD's conditions have a generation": [_CRD_EVENTS + r"delete.*\| (\S+observedGeneration=absent;? )+->"],
     "a Service is validated before anything is allocated": [r"^create \| Service .*other field path .*nodePort \(Duplicate\).* -> 422"],
