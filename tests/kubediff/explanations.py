@@ -16,6 +16,7 @@ _INTENDED = {
         r"\| 20[01] accepted -> 422 \S+nodePort .* not in the valid range",
         r'"1Ei": must be an integer -> 20',
         r"definitions = {} .* -> 201",
+        r"^update \| ReplicationController v1 \| spec.template.* other warnings",
         r'other managedFields .*"f:drivers": {}.* -> =\[\]$',
         r"\| 422 \S+webhookClientConfig.service.name .* -> 422 \S+service.namespace ",
         r"\| 422 \S+clientConfig.service.name(space)? \(Required[^;]* -> 422 \S+service.name(space)? \(Required[^;]*$",
