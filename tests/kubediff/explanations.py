@@ -18,11 +18,9 @@ _INTENDED = {
         r'= "1Ei" \| other warnings .*fractional byte value.* -> \[\]$',
         r'^update \| Pod .*/card = "1Ei" \| other field path',
         r"^create \| Service .*healthCheckNodePort.* -> (422|500) .* not in the valid range",
-        r"\| ResourceClaim\w* [^|]+\| [^|]*\.tolerations = .*( -> 422 \S+ \(TooMany\)|other field path \| 422 spec )",
         r"ResourceClaimTemplate .* other field path \| 422 \S+adminAccess .* -> 422 \S+adminAccess ",
         r"other field path \| 422 \S+selectableFields .* -> 422 \S+selectableFields\[",
         r"StatefulSet .* other field path \| 422 \S+volumes\[\d\].name .* -> 422 \S+volumes\[\d\].name ",
-        r"^create \| Pod v1 \| metadata.labels.*\| 422 metadata.labels .*; spec.affinity.* -> 422 metadata.labels [^;]*$",
         r"^update \| ReplicationController v1 \| spec.template.* other warnings",
         r'other managedFields .*"f:drivers": {}.* -> =\[\]$',
         r"\| 422 \S+webhookClientConfig.service.name(space)? .* -> 422 \S+service.name(space)? ",
@@ -38,6 +36,10 @@ _INTENDED = {
         r'( = (\[\]|{})|caBundle = "") \| other defaults \| metadata.generation=2 -> metadata.generation=1$',
     ],
     "a CRD's conditions have a generation": [_CRD_EVENTS + r"delete.*\| (\S+observedGeneration=absent;? )+->"],
+    "a limit on the cost of one object": [
+        r"\| ResourceClaim\w* [^|]+\| [^|]*\.tolerations = .*( -> 422 \S+ \(TooMany\)|other field path \| 422 spec )",
+        r"^create \| Pod v1 \| metadata.labels.*\| 422 metadata.labels .*; spec.affinity.* -> 422 metadata.labels [^;]*$",
+    ],
     "a Service is validated before anything is allocated": [
         r"^create \| Service .*other field path .*(nodePort \(Duplicate\)|failed to allocate IP).* -> 422",
     ],
