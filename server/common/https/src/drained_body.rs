@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
-use hyper::body::{Body, Frame, SizeHint};
+use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 /// A longer or slower rest costs the client its connection or stream. The size is that of Go's server.
 const REST_BYTES_MAX: usize = 256 << 10;
@@ -17,6 +17,12 @@ const REST_LIMIT: Duration = Duration::from_secs(5);
 
 /// A body whose rest is read when it is dropped.
 pub struct DrainedBody(pub axum::body::Body);
+
+/// A request's body, whose rest is read if `is_wanted`.
+pub fn drain_if(is_wanted: bool, body: Incoming) -> axum::body::Body {
+    let body = axum::body::Body::new(body);
+    if is_wanted { axum::body::Body::new(DrainedBody(body)) } else { body }
+}
 
 impl Body for DrainedBody {
     type Data = Bytes;

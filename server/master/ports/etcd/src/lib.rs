@@ -31,7 +31,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
-use trireme_https::drained_body::DrainedBody;
+use trireme_https::drained_body;
 use trireme_net::cork::cork;
 use trireme_net::graceful_shutdown::{self, LastAnswer, first_bytes};
 use trireme_net::is_grpc;
@@ -242,11 +242,8 @@ where
     let watched = reader.clone();
     let service = service_fn(move |request: Request<Incoming>| {
         let is_grpc = is_grpc(&request);
-        let mut request = request.map(axum::body::Body::new);
         // gRPC's clients expect the reset that follows an early answer.
-        if !is_grpc {
-            request = request.map(|body| axum::body::Body::new(DrainedBody(body)));
-        }
+        let mut request = request.map(|body| drained_body::drain_if(!is_grpc, body));
         let (api, last_answer, client) = (api.clone(), last_answer.clone(), client.clone());
         let reader = reader.clone();
         let span = tracing.as_ref().and_then(|tracing| tracing.begin_call(&request));

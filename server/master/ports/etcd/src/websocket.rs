@@ -21,14 +21,14 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
 /// Whether a request opens a WebSocket.
-pub(crate) fn is_requested(request: &Request<axum::body::Body>) -> bool {
+pub(crate) fn is_requested<B>(request: &Request<B>) -> bool {
     request.version() == Version::HTTP_11
         && request.headers().get(UPGRADE).is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
         && request.headers().contains_key(SEC_WEBSOCKET_KEY)
 }
 
 /// Accepts a request that [`is_requested`], and serves its call in a task.
-pub(crate) fn accept(api: Arc<EtcdApi>, mut request: Request<axum::body::Body>) -> Response<Body> {
+pub(crate) fn accept<B>(api: Arc<EtcdApi>, mut request: Request<B>) -> Response<Body> {
     let upgrade = hyper::upgrade::on(&mut request);
     let (mut parts, _) = request.into_parts();
     let mut response = Response::builder()
