@@ -42,7 +42,7 @@ pub(crate) fn is_gateway(path: &str) -> bool {
 }
 
 impl EtcdApi {
-    /// Answers a call whose requests are the messages of a WebSocket. Each frame of the response is one message.
+    /// Answers a call whose requests are the messages of a WebSocket. Each line of the response is one message.
     pub fn websocket_call(
         self: Arc<Self>,
         mut parts: Parts,

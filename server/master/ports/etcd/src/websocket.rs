@@ -1,15 +1,17 @@
 //! The JSON gateway over a WebSocket: one message for each request and each response.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use anyhow::Result;
-use futures::{SinkExt, StreamExt};
+use futures::{Sink, SinkExt, StreamExt};
 use http::header::{
     AUTHORIZATION, CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, UPGRADE,
 };
 use http::request::Parts;
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 use http_body_util::BodyExt;
+use hyper::body::Bytes;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use panic_boundary::{Part, contain_future};
@@ -18,6 +20,8 @@ use tokio::sync::mpsc;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
 /// Whether a request opens a WebSocket.
@@ -63,14 +67,48 @@ async fn serve(api: Arc<EtcdApi>, parts: Parts, upgrade: OnUpgrade) -> Result<()
     };
     let respond = async {
         let messages = futures::stream::poll_fn(move |cx| queued.poll_recv(cx)).boxed();
-        let mut lines = api.websocket_call(parts, messages).await.into_body().into_data_stream();
-        while let Some(Ok(line)) = lines.next().await {
-            outgoing.send(Message::text(String::from_utf8_lossy(line.trim_ascii_end()).into_owned())).await?;
-        }
+        send_responses(api.websocket_call(parts, messages).await.into_body(), &mut outgoing).await?;
         outgoing.close().await
     };
     tokio::select! {
         () = receive => Ok(()),
         ended = respond => Ok(ended?),
+    }
+}
+
+/// A response ends with a line or with the body. The chunks of a long one become the fragments of one message.
+async fn send_responses<S: Sink<Message> + Unpin>(
+    mut body: impl hyper::body::Body<Data = Bytes, Error = Infallible> + Unpin,
+    outgoing: &mut S,
+) -> Result<(), S::Error> {
+    let fragment = |bytes: Bytes, kind, is_final| Message::Frame(Frame::message(bytes, OpCode::Data(kind), is_final));
+    let mut kind = Data::Text;
+    while let Some(Ok(frame)) = body.frame().await {
+        let Ok(chunk) = frame.into_data() else { continue };
+        let is_final = chunk.ends_with(b"\n") || body.is_end_stream();
+        outgoing.send(fragment(chunk.slice_ref(chunk.trim_ascii_end()), kind, is_final)).await?;
+        kind = if is_final { Data::Text } else { Data::Continue };
+    }
+    if kind == Data::Continue {
+        outgoing.send(fragment(Bytes::new(), kind, true)).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn each_response_is_one_message() {
+        let (near, far) = tokio::io::duplex(1024);
+        let mut server = WebSocketStream::from_raw_socket(near, Role::Server, None).await;
+        let client = WebSocketStream::from_raw_socket(far, Role::Client, None).await;
+        let chunks = ["{}\n", "[1", ",2", "]"].map(|text| Ok(hyper::body::Frame::data(Bytes::from(text))));
+        send_responses(http_body_util::StreamBody::new(futures::stream::iter(chunks)), &mut server).await.unwrap();
+        drop(server);
+
+        let messages: Vec<_> = client.take(2).map(Result::unwrap).collect().await;
+        assert_eq!(messages, ["{}", "[1,2]"].map(Message::text));
     }
 }
