@@ -371,6 +371,7 @@ class Volumes(Case):
                        volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}])
         self.assertEqual(nodes.get("pods/reader/log"), "writer\nreader\n")
         [folder] = nodes.folder.glob("n?/var/lib/kubelet/local-volumes/*")
+        nodes.until(f"/api/v1/persistentvolumes/{folder.name}", lambda found: found["metadata"]["annotations"]["trireme.io/mounted"] == "true")
         away = folder.rename(folder.with_name("away"))
         self.start("late", container("cat /v/f", volumeMounts=[mount("v")]), nodeName=None, restartPolicy="Never",
                    until=lambda found: "Creating the directory releases" in str(found["status"]),

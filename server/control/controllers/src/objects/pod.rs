@@ -1,6 +1,8 @@
 //! The fields of a pod that controllers read.
 
 use std::borrow::Cow;
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api_kinds::core::failover::{self, Failover};
@@ -185,6 +187,13 @@ struct PodIp<'a> {
 struct Container {
     restart_policy: String,
     ports: Vec<NamedPort>,
+    volume_mounts: Vec<VolumeMount>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct VolumeMount {
+    name: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -233,9 +242,6 @@ impl Pod {
             "Unknown" => Phase::Unknown,
             _ => Phase::Pending,
         };
-        let sidecars = spec.init_containers.into_iter().filter(|c| c.restart_policy == "Always");
-        let ports =
-            spec.containers.into_iter().chain(sidecars).flat_map(|c| c.ports).filter(|port| !port.name.is_empty());
         let cost = metadata.annotations.pod_deletion_cost.as_deref().and_then(|cost| cost.parse().ok());
         let failover = metadata.annotations.failover_within.as_deref().and_then(Failover::parse).map(|within| {
             match status.conditions.iter().find(|c| c.kind == failover::CONDITION) {
@@ -252,6 +258,13 @@ impl Pod {
         let has_dns_name = !spec.hostname.is_empty() && !spec.subdomain.is_empty();
         let mut generated = status.resource_claim_statuses;
         generated.extend(status.extended_resource_claim_status);
+        let mounts = spec.init_containers.iter().chain(&spec.containers).flat_map(|c| &c.volume_mounts);
+        let mounted = LazyCell::new(|| mounts.map(|mount| mount.name.as_str()).collect::<BTreeSet<_>>());
+        let is_mounted = move |volume: &str| mounted.contains(volume);
+        let claims = PodClaims::of(&meta.name, spec.volumes, is_mounted, spec.resource_claims, generated);
+        let sidecars = spec.init_containers.into_iter().filter(|c| c.restart_policy == "Always");
+        let ports =
+            spec.containers.into_iter().chain(sidecars).flat_map(|c| c.ports).filter(|port| !port.name.is_empty());
         Some(Self {
             meant_for: if is_bound { Box::default() } else { spec.affinity.node() },
             node: spec.node_name.into(),
@@ -260,7 +273,7 @@ impl Pod {
             ip: status.pod_ip.into(),
             second_ip: status.pod_ips.get(1).map(|second| (*second.ip).into()).unwrap_or_default(),
             dns_name: has_dns_name.then(|| Box::new((spec.hostname, spec.subdomain))),
-            claims: PodClaims::of(&meta.name, spec.volumes, spec.resource_claims, generated),
+            claims,
             group_name: spec.scheduling_group.pod_group_name,
             is_disruption_target: status.conditions.iter().any(|c| c.kind == "DisruptionTarget" && c.status == "True"),
             is_force_deleted,
@@ -274,7 +287,7 @@ impl Pod {
         })
     }
 
-    /// The PersistentVolumeClaims that it mounts.
+    /// The PersistentVolumeClaims of its volumes.
     pub fn volume_claims(&self) -> impl Iterator<Item = Key> {
         self.claims.iter().flat_map(|claims| &claims.volumes).map(|name| Key::new(&self.meta.namespace, name))
     }
@@ -415,6 +428,7 @@ mod tests {
         let claims = PodClaims {
             volumes: names(&["c", "a-e"]),
             ephemeral: names(&["a-e"]),
+            mounted: Vec::new(),
             resources: names(&["r1", "r2", "r3"]),
             pending_templates: names(&["t2"]),
         };

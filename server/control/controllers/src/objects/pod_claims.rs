@@ -10,6 +10,8 @@ pub struct PodClaims {
     pub volumes: Vec<String>,
     /// Names of the PersistentVolumeClaims of ephemeral volumes.
     pub ephemeral: Vec<String>,
+    /// Those of `volumes` that a container mounts. A node sets up no others.
+    pub mounted: Vec<String>,
     /// Names of ResourceClaims.
     pub resources: Vec<String>,
     /// Names of the ResourceClaimTemplates whose claims the pod's status does not name yet.
@@ -45,15 +47,18 @@ impl PodClaims {
     pub(super) fn of(
         pod: &str,
         volumes: Vec<VolumeJson>,
+        is_mounted: impl Fn(&str) -> bool,
         requested: Vec<ResourceClaimJson>,
         generated: Vec<ResourceClaimJson>,
     ) -> Option<Box<Self>> {
         let mut claims = Self::default();
         for volume in volumes {
-            claims.volumes.extend(volume.persistent_volume_claim.map(|source| source.claim_name));
-            claims.ephemeral.extend(volume.ephemeral.map(|_| format!("{pod}-{}", volume.name)));
+            let ephemeral = volume.ephemeral.map(|_| format!("{pod}-{}", volume.name));
+            claims.ephemeral.extend(ephemeral.clone());
+            let claim = volume.persistent_volume_claim.map(|source| source.claim_name).or(ephemeral);
+            claims.mounted.extend(claim.clone().filter(|_| is_mounted(&volume.name)));
+            claims.volumes.extend(claim);
         }
-        claims.volumes.extend_from_slice(&claims.ephemeral);
         for claim in requested {
             claims.resources.extend(claim.resource_claim_name);
             if !generated.iter().any(|made| made.name == claim.name) {

@@ -134,6 +134,15 @@ fn local_folder_is_provisioned_expanded_and_released() {
     assert_eq!(cluster.get(CLAIM)["spec"]["volumeName"], name);
     assert_eq!(cluster.list(VOLUME)[0]["spec"]["hostPath"]["path"], format!("/data/{name}"));
 
+    for (mounts, expected) in [(json!([]), "false"), (json!([{"name": "data", "mountPath": "/v"}]), "true")] {
+        let mut spec = mounting();
+        spec["containers"] = json!([{"name": "main", "image": "db", "volumeMounts": mounts}]);
+        cluster.add_pod("db", "a", spec);
+        cluster.set_status("pods/db", json!({"phase": "Succeeded"}));
+        assert_eq!(cluster.list(VOLUME)[0]["metadata"]["annotations"]["trireme.io/mounted"], expected);
+        cluster.delete("pods/db");
+    }
+
     cluster.patch(CLAIM, claim("2Gi"));
     assert_eq!(cluster.get(CLAIM)["status"]["capacity"]["storage"], "2Gi");
 

@@ -195,19 +195,9 @@ pub async fn set_up(context: &Arc<Context>, handle: &Arc<PodHandle>, is_running:
             .by_name
             .insert(name.to_owned(), volume.with_context(|| format!("MountVolume.SetUp failed for volume {name:?} "))?);
     }
-    if is_running {
-        return Ok(volumes);
+    if !is_running {
+        volumes.check_directories().await.context("MountVolume.SetUp failed")?;
     }
-
-    // A claim that no container mounts counts as mounted once the pod runs, so it needs its directory too.
-    for source in pod.spec().volumes().as_slice() {
-        if !volumes.by_name.contains_key(source.name())
-            && let Err(error) = bound_volume(context, &pod, source).await
-        {
-            tracing::debug!("the unused volume {} is not prepared: {error:#}", source.name());
-        }
-    }
-    volumes.check_directories().await.context("MountVolume.SetUp failed")?;
     Ok(volumes)
 }
 

@@ -149,9 +149,10 @@ fn volume(claim: Claim<'_>, class: Object<'_, StorageClass>, node: Object<'_, No
     })
 }
 
-/// Whether a pod's volumes were set up. A pod may fail before that.
-pub(super) fn has_mounted(pod: &Pod) -> bool {
-    matches!(pod.phase, Phase::Running | Phase::Succeeded)
+/// The claims that a pod's node has set up. A pod may fail before that.
+pub(super) fn mounted_claims(pod: &Pod) -> impl Iterator<Item = Key> {
+    let claims = pod.claims.iter().filter(|_| matches!(pod.phase, Phase::Running | Phase::Succeeded));
+    claims.flat_map(|claims| &claims.mounted).map(|name| Key::new(&pod.meta.namespace, name))
 }
 
 /// Records that a pod has run with a volume. From then on its node does not replace an absent folder with an empty one.
@@ -161,7 +162,8 @@ pub(super) fn mark_mounted(view: &View, volume: Volume<'_>) -> Option<Intent> {
     }
     let key = claim_key(&volume)?;
     let is_bound = view.find::<PersistentVolumeClaim>(&key)?.spec().volume_name() == volume.meta.name;
-    let is_mounted = is_bound && view.pods_by(Index::PodsOfVolumeClaim(key)).any(|pod| has_mounted(pod));
+    let mut mounted = view.pods_by(Index::PodsOfVolumeClaim(key.clone())).flat_map(|pod| mounted_claims(pod));
+    let is_mounted = is_bound && mounted.any(|claim| claim == key);
     is_mounted.then(|| volume.patch(typed!(PersistentVolume { metadata: { annotations: { MOUNTED => "true" } } })))
 }
 

@@ -11,7 +11,6 @@ use api_types::{Time, View as _, typed};
 
 use super::annotations::{BOUND_BY_CONTROLLER, PROVISIONED_BY};
 use super::{Claim, Volume, local_path, matching};
-use crate::objects::Pod;
 use crate::objects::storage::claim_key;
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
@@ -22,7 +21,7 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&PERSISTENT_VOLUME_CLAIM) {
         return view.keys(Index::VolumesOfClaim(change.key.clone())).cloned().collect();
     }
-    let claims = change.both_pods().filter(|pod| local_path::has_mounted(pod)).flat_map(Pod::volume_claims);
+    let claims = change.both_pods().flat_map(local_path::mounted_claims);
     let mounted = claims.flat_map(|claim| view.keys(Index::VolumesOfClaim(claim))).cloned();
     mounted.chain(change.key_if(&PERSISTENT_VOLUME)).collect()
 }
