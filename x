@@ -119,7 +119,7 @@ show_progress() {
         line="trireme: compiled ${done/\// of } crates in $((SECONDS / 60)) min $((SECONDS % 60)) s, at work on ${crates%%  *}"
         if [ -t 2 ]; then printf '\r\033[K%s' "${line:0:width-1}" >&2
         elif [ $((SECONDS - said)) -ge 15 ]; then printf '%s\n' "$line" >&2; said=$SECONDS; fi ;;
-      *' Compiling '* | *' Finished '* | *' Downloaded '* | *' Downloading '* | *' Updating '* | *' Blocking '* | '') ;;
+      *' Compiling '* | *' Fetch ['* | *' Finished '* | *' Downloaded '* | *' Downloading '* | *' Updating '* | *' Blocking '* | '') ;;
       *) if [ -t 2 ]; then printf '\r\033[K' >&2; fi; printf '%s\n' "$line" >&2 ;;
     esac
   done
