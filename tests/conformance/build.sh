@@ -2,9 +2,9 @@
 # build.sh [PROGRAM]: prints the path of Kubernetes' e2e.test, or of a program such as kube-apiserver. If there is none, builds it from the Go module proxy.
 set -euo pipefail
 version=v1.37.2
-output=$(realpath -m "${E2E_TEST:-${XDG_CACHE_HOME:-$HOME/.cache}/trireme/e2e-$version.test}")
 program=${1:-e2e.test}
-[ $# = 0 ] || output=${XDG_CACHE_HOME:-$HOME/.cache}/trireme/kubernetes-$version/$program
+output=${XDG_CACHE_HOME:-$HOME/.cache}/trireme/kubernetes-$version/$program
+[ $# != 0 ] || output=$(realpath -m "${E2E_TEST:-$output}")
 echo "$output"
 [ ! -x "$output" ] || exit 0
 exec >&2
@@ -25,9 +25,9 @@ source=$(go env GOMODCACHE)/k8s.io/kubernetes@$version
   echo "require k8s.io/kubernetes $version"
   sed -n "s#^\t\(k8s.io/[a-z-]*\) => ./staging/.*#replace \1 => \1 v0.${version#v1.}#p" "$source/go.mod"
 } >go.mod
+stamp='-X k8s.io/component-base/version'
 if [ $# != 0 ]; then
-  CGO_ENABLED=0 go build -mod=mod -ldflags "-s -w -X k8s.io/component-base/version.gitVersion=$version" \
-    -o "$output" "k8s.io/kubernetes/cmd/$program"
+  CGO_ENABLED=0 go build -mod=mod -ldflags "-s -w $stamp.gitVersion=$version" -o "$output" "k8s.io/kubernetes/cmd/$program"
   exit
 fi
 {
@@ -36,5 +36,7 @@ fi
 } >tools.go
 go mod tidy
 
-CGO_ENABLED=0 go test -c -vet=off -ldflags "-s -w -X k8s.io/component-base/version.gitVersion=$version" \
+# Tests choose their restricted pods by these numbers.
+IFS=. read -r major minor _ <<<"${version#v}"
+CGO_ENABLED=0 go test -c -vet=off -ldflags "-s -w $stamp.gitVersion=$version $stamp.gitMajor=$major $stamp.gitMinor=$minor" \
   -o "$output" k8s.io/kubernetes/test/e2e
