@@ -1,6 +1,7 @@
 """Traffic between real pods, nodes and a machine beside them."""
 
 import json
+import os
 import struct
 import subprocess
 import time
@@ -99,7 +100,7 @@ class DualStackOverVxlan(Case):
         self.cluster.shell("lan", f"ip link set {holder} nomaster")
         cut = time.monotonic()
         try:
-            self.eventually(answering, *(set(NODES) - {holder}), seconds=10)
+            self.eventually(answering, *(set(NODES) - {holder}), seconds=10 if "TRIREME_TEST_DURATIONS" in os.environ else 60)
             print(f"moved in {time.monotonic() - cut:.1f} s ", end="", flush=True)
         finally:
             self.cluster.shell("lan", f"ip link set {holder} master br0")

@@ -16,7 +16,7 @@ def template(version):
     container = {
         "name": "web", "image": "localhost/busybox:1", "command": ["sh", "-c", script],
         "readinessProbe": {"tcpSocket": {"port": PORT}, "periodSeconds": 1},
-        "lifecycle": {"preStop": {"sleep": {"seconds": 5}}},
+        "lifecycle": {"preStop": {"sleep": {"seconds": 15}}},
     }
     return {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container]}}
 

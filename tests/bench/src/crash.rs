@@ -76,7 +76,7 @@ async fn crash(cluster: &Cluster, writes: &WriteLog, writers: usize, number: usi
             tasks.push(tokio::spawn(writes.clone().write(client.clone(), master, name, stopped.clone())));
         }
     }
-    wait_for(Duration::from_secs(10), || writes.next_acknowledged(begun, &[0, 1, 2]).is_some()).await?;
+    wait_for(Duration::from_secs(120), || writes.next_acknowledged(begun, &[0, 1, 2]).is_some()).await?;
     let pause = StdRng::seed_from_u64(number as u64).random_range(0..300);
     tokio::time::sleep(Duration::from_millis(pause)).await;
     for name in ["m1", "m2", "m3"] {

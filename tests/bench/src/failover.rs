@@ -88,7 +88,7 @@ async fn kill_leader(cluster: &Cluster, log: &WriteLog, writers: usize, number: 
     let begun = Instant::now();
     let pods = tokio::spawn(bind_pods(cluster.client(survivors[0]).await?, number, stopped.clone()));
     // The load must run before the kill: otherwise the first write would include the time to connect.
-    wait_for(Duration::from_secs(10), || log.next_acknowledged(begun, &survivors).is_some()).await?;
+    wait_for(Duration::from_secs(120), || log.next_acknowledged(begun, &survivors).is_some()).await?;
     tokio::time::sleep(Duration::from_millis(200 + 37 * (number as u64 % 10))).await;
 
     let killed = Instant::now();

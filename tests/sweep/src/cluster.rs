@@ -25,7 +25,7 @@ use crate::{node, seeds};
 
 pub(crate) const JSON: &str = "application/json";
 
-/// The processor time of an answer. A build without optimisation takes fifteen times as long.
+/// The processor time of an answer. The sample among the tests must pass on any machine.
 const ANSWER_LIMIT: Duration = Duration::from_secs(if cfg!(debug_assertions) { 15 } else { 1 });
 /// What a request of a controller takes, so that one which never comes to rest cannot stop the clock.
 const CALL_TIME: Duration = Duration::from_millis(5);

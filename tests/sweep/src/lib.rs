@@ -72,8 +72,8 @@ pub fn run(part: &str, sample: &Sample) -> Report {
         report
     };
     std::thread::scope(|scope| {
-        // An optimised build gets the stack of a master's threads, so that recursion which is too deep there shows here.
-        let stack_bytes = if cfg!(debug_assertions) { 64 << 20 } else { 2 << 20 };
+        // The stack of a master's threads, so that recursion which is too deep there shows here.
+        let stack_bytes = 2 << 20;
         let start =
             |_| std::thread::Builder::new().stack_size(stack_bytes).spawn_scoped(scope, work).expect("a thread");
         let threads: Vec<_> = (0..std::thread::available_parallelism().map_or(1, usize::from)).map(start).collect();

@@ -19,7 +19,7 @@ async fn a_member_back_from_a_partition_causes_no_election() {
         cluster.faults.cut(outsider, peer);
     }
     let mut status = cluster.node(outsider).status();
-    status.wait_for(|s| !s.ready).await.expect("a status");
+    tokio::time::timeout(TIMEOUT, status.wait_for(|s| !s.ready)).await.expect("in time").expect("a status");
     let until = Instant::now() + SEVERAL_ELECTIONS;
     while Instant::now() < until {
         cluster.create_one(leader).await;
@@ -44,7 +44,7 @@ async fn an_isolated_leader_stops_and_the_others_elect_another() {
     }
     let cut = Instant::now();
     let mut status = cluster.node(old).status();
-    status.wait_for(|s| !s.leads).await.expect("a status");
+    tokio::time::timeout(TIMEOUT, status.wait_for(|s| !s.leads)).await.expect("in time").expect("a status");
     let lapsed = cut.elapsed();
     let new = cluster.leader_other_than(old).await;
     let elected = cut.elapsed();
@@ -73,7 +73,7 @@ async fn an_isolated_leader_stops_and_the_others_elect_another() {
 async fn a_follower_of_a_leader_without_a_quorum_is_not_ready() {
     let (cluster, minority, others) = two_and_three().await;
     let mut status = cluster.node(minority[1]).status();
-    status.wait_for(|s| s.ready).await.expect("a status");
+    tokio::time::timeout(TIMEOUT, status.wait_for(|s| s.ready)).await.expect("in time").expect("a status");
     for far in &others {
         minority.iter().for_each(|near| cluster.faults.cut(*near, *far));
     }
@@ -144,7 +144,7 @@ async fn certificates_that_name_no_master_are_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_disk_hangs_hands_over() {
-    let cluster = Cluster::start(3).await;
+    let cluster = start_steady().await;
     let old = cluster.leader().await;
     cluster.faults.hang_disk(old);
     let hung = Instant::now();

@@ -161,7 +161,11 @@ async fn leases_keep_their_remaining_time_across_leaders() {
         // A deadline grows by the time that its message takes.
         assert_within(after.saturating_sub(before), Duration::from_millis(10));
         assert!(left(&follower, 2).await + renewed.elapsed() >= LONG, "a renewal was lost");
-        cluster.start_one(leader).await.status().wait_for(|status| status.ready).await.unwrap();
+        let mut status = cluster.start_one(leader).await.status();
+        tokio::time::timeout(TIMEOUT, status.wait_for(|status| status.ready))
+            .await
+            .expect("in time")
+            .expect("a status");
     }
     assert!(after < LONG - Duration::from_millis(500), "a new leader gave the time back: {after:?}");
 }

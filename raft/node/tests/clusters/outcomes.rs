@@ -8,6 +8,7 @@ use raft_state::store::{Interruption, ProposeError, Rejection, Store};
 use tokio::task::JoinHandle;
 
 use crate::cluster::{Cluster, TIMEOUT, create, sees};
+use crate::durations::start_steady;
 
 /// A write in progress.
 struct Writing {
@@ -26,7 +27,7 @@ fn write(node: &Arc<Node>, name: &str) -> Writing {
 
 /// A leader without followers, with writes that it logged during its lease, and writes that arrived later.
 async fn leader_without_followers() -> (Cluster, u64, Vec<Writing>, Vec<Writing>) {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = start_steady().await;
     let leader = cluster.leader().await;
     let node = cluster.node(leader).clone();
     // After a first write, the start of the term is over.
@@ -38,7 +39,10 @@ async fn leader_without_followers() -> (Cluster, u64, Vec<Writing>, Vec<Writing>
     }
     // A leader may have three uncommitted entries, so there is room for the later writes.
     let logged: Vec<Writing> = (0..2).map(|number| write(&node, &format!("logged-{number}"))).collect();
-    node.status().wait_for(|status| !status.leads).await.expect("a status");
+    tokio::time::timeout(TIMEOUT, node.status().wait_for(|status| !status.leads))
+        .await
+        .expect("in time")
+        .expect("a status");
     for other in others {
         cluster.kill(other).await;
     }
@@ -78,7 +82,10 @@ async fn a_write_that_found_no_leader_is_not_applied_later() {
         cluster.kill(other).await;
     }
     let node = cluster.node(follower).clone();
-    node.status().wait_for(|status| !status.ready).await.expect("a status");
+    tokio::time::timeout(TIMEOUT, node.status().wait_for(|status| !status.ready))
+        .await
+        .expect("in time")
+        .expect("a status");
     let late = create(&node, "late", Instant::now() + Duration::from_millis(200)).await;
     assert_eq!(late, Err(ProposeError::NotApplied(Rejection::DeadlineExceeded)));
     for other in (1..=3).filter(|id| *id != follower) {

@@ -109,7 +109,7 @@ async fn without_a_quorum_a_call_ends_at_its_deadline() {
         cluster.kill(id).await;
     }
     let node = cluster.node(leader).clone();
-    node.status().wait_for(|s| !s.leads).await.expect("a status");
+    tokio::time::timeout(TIMEOUT, node.status().wait_for(|s| !s.leads)).await.expect("in time").expect("a status");
     let patience = Duration::from_millis(300);
     let started = Instant::now();
     let written = create(&node, "lost", Instant::now() + patience).await;

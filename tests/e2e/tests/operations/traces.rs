@@ -30,6 +30,8 @@ use tonic::transport::Endpoint;
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const CLIENT: &str = "b7ad6b7169203331";
 const TIMEOUT: Duration = Duration::from_secs(20);
+/// The spans depend on who leads, so a busy machine must cause no election.
+const STEADY_LEADER: (&str, &str) = ("TRIREME_ELECTION_TIMEOUT", "3s");
 
 /// Spans with the member that sent them.
 type Collected = Arc<Mutex<Vec<(String, Span)>>>;
@@ -90,7 +92,7 @@ async fn wait_for_spans(collected: &Collected, count: usize) -> Result<Vec<(Stri
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn trace_covers_a_write_forwarded_to_the_leader() -> Result<()> {
     let (endpoint, collected) = collector().await?;
-    let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.as_str()), ("TRIREME_TRACE_SHARE", "0")];
+    let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.as_str()), ("TRIREME_TRACE_SHARE", "0"), STEADY_LEADER];
     let cluster = Cluster::with_variables(3, 0, &variables)?;
     let leader = cluster.leader().await?;
     let follower = (leader + 1) % 3;
@@ -152,7 +154,7 @@ async fn opentelemetry_collector_accepts_exported_spans() -> Result<()> {
     let mut lines = BufReader::new(receiver.0.stdout.take().context("a pipe")?).lines();
     ensure!(lines.next().context("the receiver ended")?? == "listening");
     let endpoint = format!("http://{address}");
-    let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.as_str()), ("TRIREME_TRACE_SHARE", "0")];
+    let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.as_str()), ("TRIREME_TRACE_SHARE", "0"), STEADY_LEADER];
     let cluster = Cluster::with_variables(3, 0, &variables)?;
     let leader = cluster.leader().await?;
     let client = cluster.client((leader + 1) % 3).await?.with_trace(&format!("00-{TRACE}-{CLIENT}-01"));
@@ -177,7 +179,7 @@ async fn opentelemetry_collector_accepts_exported_spans() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn trace_covers_a_put_through_etcds_api() -> Result<()> {
     let (endpoint, collected) = collector().await?;
-    let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.as_str()), ("TRIREME_TRACE_SHARE", "0")];
+    let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.as_str()), ("TRIREME_TRACE_SHARE", "0"), STEADY_LEADER];
     let store = Cluster::store_with_variables(3, "http", &variables)?;
     let follower = (store.leader().await? + 1) % 3;
     let channel = Endpoint::from_shared(format!("http://{}", store.etcd(follower)))?.connect().await?;

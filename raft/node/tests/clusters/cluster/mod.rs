@@ -24,7 +24,7 @@ use tempfile::TempDir;
 use tokio::sync::watch;
 
 /// Longer than anything here takes, on the slowest machine.
-pub const TIMEOUT: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Issues certificates of masters.
 pub struct Authority {

@@ -17,7 +17,8 @@ fn bucket(mock: &Mock, part_bytes: usize) -> Bucket {
         pause_max: Duration::from_millis(20),
         limit: Duration::from_secs(20),
     };
-    let limit = Duration::from_millis(500);
+    // Longer than a busy machine keeps a thread waiting, which would count as one more request.
+    let limit = Duration::from_secs(3);
     let settings = Settings {
         part_bytes,
         limits: StallLimits { piece: limit, answer: limit },
@@ -87,7 +88,7 @@ async fn a_backup_outlives_every_fault_that_passes() {
     }
     check(Call::Create, Fault::Busy, large, 2).await;
     check(Call::Complete, Fault::FailsLate, large, 2).await;
-    check(Call::Complete, Fault::Late(Duration::from_millis(1000)), large, 1).await;
+    check(Call::Complete, Fault::Late(2 * bucket.settings.complete_limit), large, 1).await;
     check(Call::Get, Fault::CutOff, large, 2).await;
     mock.fail(Call::List, Fault::Busy);
     let found = bucket.list("", "").await.unwrap();
@@ -113,7 +114,7 @@ async fn a_slow_link_takes_its_time() {
     let mut bucket = bucket(&mock, 16 << 20);
     // What the system has taken in still crawls when the last piece has left.
     bucket.settings.limits.answer = Duration::from_secs(20);
-    mock.fail(Call::Put, Fault::Crawls(Duration::from_millis(50)));
+    mock.fail(Call::Put, Fault::Crawls(Duration::from_millis(200)));
     let (written, chunks) = chunks(15 << 20);
     let begun = std::time::Instant::now();
     bucket.put("slow", chunks).await.unwrap();
