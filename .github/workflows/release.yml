@@ -70,7 +70,7 @@ jobs:
           chmod +x target/dist/trireme-*-linux-amd64 target/dist/install.sh
           install -D target/dist/trireme-*-linux-amd64 "$TRIREME_BIN"
       - run: ./x test --all
-      - run: ./x machines lifecycle test_release test_upgrade
+      - run: ./x machines lifecycle test_release test_upgrade upgrade_from a_downgrade
       - run: ./x chaos release --minutes 10
   # The jobs that can write run no code of the dependencies.
   publish:

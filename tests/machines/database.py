@@ -109,15 +109,15 @@ class DatabaseCase(InstallationCase):
         roles = "trireme cluster status -o json | grep '\"role\"' | cut -d'\"' -f4 | sort | xargs"
         self.passes(master, f"{roles} | grep -x 'leader voter voter'")
 
-    def provide_last_release(self) -> None:
-        """Makes version 0.2.0 the machines' program `old`."""
-        given = [path for path in os.environ.get("TRIREME_RELEASES", "").split(":") if "41ced11" in path]
-        archive = TREE / "../shared/released/41ced11/trireme.zst"
+    def provide_release(self, commit: str) -> None:
+        """Makes an earlier release the machines' program `old`."""
+        given = [path for path in os.environ.get("TRIREME_RELEASES", "").split(":") if commit in path]
+        archive = TREE / f"../shared/released/{commit}/trireme.zst"
         old = self.machines.folder / "media/old"
         if given:
             shutil.copy(given[0], old)
         elif archive.exists():
             run("zstd", "--decompress", archive, "-o", old)
         else:
-            self.skipTest("TRIREME_RELEASES does not have 41ced11")
+            self.skipTest(f"TRIREME_RELEASES does not have {commit}")
         old.chmod(0o755)

@@ -23,7 +23,7 @@ def chosen() -> str:
 needs_containerd = unittest.skipIf(chosen() == "crio", "it tests the agent's own containerd")
 
 
-def unpack_containerd_2(root: Path) -> None:
+def unpack_containerd_2(root: Path, *other_packages: str) -> None:
     """Uses package lists of its own, so this machine's apt does not learn of the other release."""
     mirror = run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()
     if not mirror:
@@ -34,8 +34,9 @@ def unpack_containerd_2(root: Path) -> None:
         settings = [f"Etc::SourceList={work}/sources.list", "Etc::SourceParts=-", f"State::Lists={work}/lists", f"Cache={work}"]
         apt = ["apt-get", *(f"--option=Dir::{setting}" for setting in settings)]
         run(*apt, "update")
-        run(*apt, "download", "containerd", cwd=work)
-        run("dpkg-deb", "--extract", *Path(work).glob("*.deb"), root)
+        run(*apt, "download", "containerd", *other_packages, cwd=work)
+        for package in Path(work).glob("*.deb"):
+            run("dpkg-deb", "--extract", package, root)
 
 
 def directories() -> list[Path]:

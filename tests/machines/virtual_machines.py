@@ -10,6 +10,7 @@ from pathlib import Path
 
 from cluster import LAN, wait_for
 from packages import cached, run
+from runtimes import unpack_containerd_2
 from systemd_machines import SystemdMachines
 
 RECIPE = Path(__file__).with_name("vm-disk.sh")
@@ -17,7 +18,7 @@ RECIPE = Path(__file__).with_name("vm-disk.sh")
 QEMU = """nice qemu-system-x86_64 -nodefaults -display none -no-reboot -machine q35 -accel tcg,tb-size=1024 -icount shift=0 -m 2048
     -device virtio-rng-pci"""
 KERNEL = "root=/dev/vda ro console=ttyS0 mitigations=off cryptomgr.notests loglevel=5 net.ifnames=0"
-# Those that TRIREME_PEERS has are in /media/peers.
+# In /media/peers, from TRIREME_PEERS or a later Debian: user namespaces need containerd 2 and runc 1.2.
 PEERS = ("containerd", "containerd-shim-runc-v2", "ctr", "runc")
 
 
@@ -36,9 +37,10 @@ class VirtualMachines(SystemdMachines):
         shutil.copytree(self.folder / "media", self.folder / "disk/trireme")
         shutil.copytree(self.runtime, self.folder / "disk/runtime", symlinks=True)
         (self.folder / "disk/peers").mkdir()
-        for program in (Path(os.environ["TRIREME_PEERS"], name) for name in PEERS if "TRIREME_PEERS" in os.environ):
-            if program.exists():
-                shutil.copy(program, self.folder / "disk/peers")
+        later = cached("containerd-2-and-runc", lambda root: unpack_containerd_2(root, "runc"))
+        path = f"{os.environ.get('TRIREME_PEERS', later)}:{later}/usr/bin:{later}/usr/sbin"
+        for program in filter(None, (shutil.which(name, path=path) for name in PEERS)):
+            shutil.copy(program, self.folder / "disk/peers")
         run("mke2fs", "-q", "-t", "ext4", "-d", self.folder / "disk", self.folder / "media.img", "4G")
         shutil.rmtree(self.folder / "disk")
 

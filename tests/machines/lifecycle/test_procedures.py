@@ -55,8 +55,14 @@ class Procedures(DatabaseCase):
         self.assertEqual(self.on("m1", "kubectl get nodes -o name"), "node/m1\n")
 
     def test_a_downgrade_and_an_upgrade_keep_the_database_running(self) -> None:
+        self.downgrade_and_upgrade("87779d9")
+
+    def test_a_downgrade_may_skip_a_release(self) -> None:
+        self.downgrade_and_upgrade("41ced11")
+
+    def downgrade_and_upgrade(self, commit: str) -> None:
         self.power_on("m1")
-        self.provide_last_release()
+        self.provide_release(commit)
         self.install_database()
         container = self.on("m1", "pgrep redis-server")
         level = re.findall(r"level\D*(\d+)", self.on("m1", "old version"))[0]

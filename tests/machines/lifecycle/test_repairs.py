@@ -192,7 +192,7 @@ class Repairs(DatabaseCase):
 
     def test_an_interrupted_upgrade_from_41ced11_is_completed(self) -> None:
         self.power_on("m1")
-        self.provide_last_release()
+        self.provide_release("41ced11")
         # That release stores the certificate of this name under a shorter one.
         self.on("m1", "hostname m1.example.test")
         self.install_database("old")

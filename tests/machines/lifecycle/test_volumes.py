@@ -1,4 +1,4 @@
-"""What a node does about volumes without the scheduler, and over minutes. Too slow for `./x test`."""
+"""What a node does about volumes without the scheduler, and over minutes. Too slow for `./x test --all`."""
 
 import hashlib
 import json

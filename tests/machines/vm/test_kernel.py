@@ -100,8 +100,6 @@ class Kernel(InstallationCase):
                 check()
 
     def check_user_namespace(self):
-        if re.search(r" v?1\.", self.on("m1", "containerd --version")):
-            self.skipTest("TRIREME_PEERS lacks containerd 2 and runc 1.2")
         spec = {"hostUsers": False, "volumes": [{"name": "v", "hostPath": {"path": "/srv/own", "type": "DirectoryOrCreate"}}]}
         self.run_script("mapped", IDLE, spec, volumeMounts=[{"name": "v", "mountPath": "/v"}])
         seen = self.within("mapped", "cat /proc/self/uid_map; touch /v/f; stat -Lc %u /v/f /var/run/secrets/*/*/token")
