@@ -306,16 +306,45 @@ export_tools() {
 # A step that fails is recorded, and the next one runs.
 step() { tests/suite/suite.py step "$@"; }
 
+skip() {
+  say "SKIPPED: $1: $2"
+  printf 'skipped\t%s\t%s\n' "$1" "$2" >>"${TRIREME_TEST_RESULTS:-/dev/null}"
+}
+
+# They would lead tests to the user's cluster, backups or collector.
+unset_settings() {
+  local name
+  for name in $(compgen -e); do
+    case $name in
+      TRIREME_TEST_* | TRIREME_*SEED* | TRIREME_RECORD* | TRIREME_*RELEASES | TRIREME_BIN | TRIREME_PEERS | TRIREME_PREVIOUS | TRIREME_DIST) ;;
+      TRIREME_CHARTS | TRIREME_CHECK_PERF | TRIREME_COMMIT | TRIREME_GOLDEN | TRIREME_IMPORT_PODS | TRIREME_KUBECTL | TRIREME_LOG) ;;
+      TRIREME_OUTER_WRAPPER | TRIREME_PLANTED_BUG | TRIREME_PYTHON | TRIREME_SCREENSHOTS) ;;
+      TRIREME_* | KUBECONFIG | OTEL_* | ETCD_* | ETCDCTL_*) say "the tests ignore $name"; unset "$name" ;;
+    esac
+  done
+}
+
+# The masters of tests have process groups of their own, which Ctrl-C does not reach. Their environment names this run.
+end_interrupted_tests() {
+  grep -lszF "=$results/" /proc/[0-9]*/environ | cut -d/ -f3 | xargs -r bash -c 'kill -KILL "$@"' - 2>/dev/null || true
+  exit 130
+}
+
 cmd_test() { ## test [--quick] [arguments of cargo test] | test --all: the tests that need only what `up` needs; --quick leaves out clusters and sweeps; --all adds those that need root or other programs, and installs the programs
   if [ "${1:-}" = --all ]; then
     [ $# = 1 ] || die "--all takes no arguments; select tests with ./x cargo test -p CRATE NAME"
+    [ "$(id -u)" = 0 ] || die "--all needs root; ./x test does not"
     confirm_installs
   fi
+  unset_settings
   ensure_toolchain
   # The same cases in every run. `./x nightly` tries others.
   export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
   results=$(mktemp -d) idle=
   trap 'rm -rf "$results"; [ -z "$idle" ] || kill -- "-$idle" 2>/dev/null || true' EXIT
+  trap end_interrupted_tests INT
+  # A runner selects the tests: selecting packages would change the features of dependencies, and compile them again.
+  cargo_test=(cargo test --locked "${tested[@]}" --config "target.$(rustc --print host-tuple).runner=['$here/tests/suite/groups.sh']")
   case ${1:-} in
     --all) test_all ;;
     --quick) test_groups quick "${@:2}" ;;
@@ -323,19 +352,17 @@ cmd_test() { ## test [--quick] [arguments of cargo test] | test --all: the tests
   esac
 }
 
-# A runner selects the tests: selecting packages would change the features of dependencies, and compile them again.
-cargo_test=(cargo test --locked "${tested[@]}" --config "target.'cfg(unix)'.runner=['$here/tests/suite/groups.sh']")
-
 # Runs these groups of tests/suite/groups.sh. It does without Python, as `./x up` does.
 test_groups() {
-  local groups=$1 code=0
+  local groups=$1 code=0 packages
   shift
+  packages=$(grep -oP ' (-p ?|--package[ =])\K\S+' <<<" $*" | paste -sd,) || true
   wrap_rustc
   compile "${tested[@]}" --bins --tests
   [[ " $* " = *' --no-fail-fast '* ]] || set -- --no-fail-fast "$@"
   touch "$results"/{skips,list}
   TRIREME_TEST_GROUPS=$groups TRIREME_TEST_LIST=$results/list TRIREME_TEST_RESULTS=${TRIREME_TEST_RESULTS:-$results/skips} \
-    "${cargo_test[@]}" "$@" || code=$?
+    TRIREME_TEST_PACKAGES=$packages "${cargo_test[@]}" "$@" || code=$?
 
   sed 's/^skipped/SKIPPED/; s/\t/: /g' "$results/skips"
   [ "$code" = 0 ] || die "tests failed: see above"
@@ -376,7 +403,7 @@ test_all() {
   if [ "$TRIREME_BIN" -ef "$binary" ]; then
     step "the instructions of a create, stage by stage" "$target/debug/tests-bench" instructions
   else
-    printf 'skipped\tinstructions\tTRIREME_BIN is not the binary of ./x build\n' >>"$TRIREME_TEST_RESULTS"
+    skip instructions "TRIREME_BIN is not the binary of ./x build"
   fi
   step "ten power failures of a whole cluster under load" "$target/debug/tests-bench" crash --crashes 10
   step "planted bugs in the black box" "${hunt_planted[@]}" --sample
@@ -403,7 +430,7 @@ idle_steps() {
 nightly_parts=(suite durations model sim sweep fuzz chaos lifecycle migrate vm conformance compare etcd clients charts rig bench soak)
 
 cmd_nightly() { ## nightly [--seed S] [PART…]: hours of all other tests, with a fresh seed; CONTRIBUTING.md lists the parts; needs root and Go
-  local seed part failed=()
+  local seed part
   seed=$((RANDOM << 15 | RANDOM))
   if [ "${1:-}" = --seed ]; then
     [[ ${2:-} =~ ^(0|[1-9][0-9]{0,17})$ ]] || die "--seed must be a number of at most 18 digits"
@@ -413,25 +440,31 @@ cmd_nightly() { ## nightly [--seed S] [PART…]: hours of all other tests, with 
   [ $# -gt 0 ] || set -- "${nightly_parts[@]}"
   for part; do declare -F "nightly_$part" >/dev/null || die "no such part: $part; there are: ${nightly_parts[*]}"; done
   say "to repeat this run: ./x nightly --seed $seed $*"
+  unset_settings
+  ensure_packages python3:python3
+  results=$(mktemp)
+  trap 'rm -f "$results"' EXIT
+  export TRIREME_TEST_RESULTS=$results
   # Each part has a process of its own, so that what it exports does not reach the next.
   if [ $# = 1 ]; then "nightly_$1"; else for part; do attempt ./x nightly --seed "$seed" "$part"; done; fi
-  for part in "${failed[@]}"; do say "FAILED with seed $seed: $part"; done
-  [ ${#failed[@]} = 0 ]
+  tests/suite/suite.py report || die "FAILED: ./x nightly --seed $seed $*"
 }
 
-# For the parts of cmd_nightly: a failure goes into its list, and the run continues.
-attempt() { say "$*"; "$@" || failed+=("$*"); }
+attempt() { step "$*" "$@"; }
 
 nightly_suite() {
   export TRIREME_BUILD_RELEASES=1
   test_tools "${test_packages[@]}"
   export_tools --peers etcd etcdctl etcdutl
-  attempt env TRIREME_TEST_{LONG,GO,CLIENTS}=1 {PROPTEST_RNG,TRIREME_DAMAGE}_SEED="$seed" TRIREME_UNDO_SEEDS="$seed..$((seed + 20))" ./x test --all
+  attempt env TRIREME_TEST_{LONG,GO,CLIENTS}=1 {PROPTEST_RNG,TRIREME_DAMAGE,TRIREME_BACKUP}_SEED="$seed" \
+    TRIREME_UNDO_SEEDS="$seed..$((seed + 20))" ./x test --all
+  attempt ./x machines test --runtime containerd2
 }
 
 # Limits on time need a quiet machine, so one test runs at a time.
 nightly_durations() {
   attempt env TRIREME_TEST_DURATIONS=1 ./x cargo test --locked -p raft-node --test clusters -- --test-threads=1
+  attempt env TRIREME_TEST_DURATIONS=1 ./x machines test a_balancer_moves
   attempt ./x bench crash --crashes 10 --check
   attempt ./x bench failover --check
   prepare_comparison
@@ -503,7 +536,10 @@ nightly_charts() {
   [ -z "${TRIREME_CHARTS:-}" ] || attempt ./x charts "$TRIREME_CHARTS"
 }
 
-nightly_rig() { attempt ./x rig rack zones limit regions home; }
+nightly_rig() {
+  attempt ./x rig rack zones limit regions home
+  attempt ./x rig -only start,faults,burst -programs trireme zones
+}
 
 # tests/bench/tests runs the other benchmarks.
 nightly_bench() {
@@ -584,7 +620,7 @@ prepare_reference() {
   local program path
   prepare_comparison
   for program; do
-    has go && path=$(tests/conformance/build.sh "$program") || { say "Go did not build $program, so the reference is an older one"; return; }
+    has go && path=$(tests/conformance/build.sh "$program") || { skip "$program" "Go did not build it, so the reference is an older one"; return; }
   done
   PATH=${path%/*}:$PATH
 }

@@ -17,8 +17,8 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95.0-bookworm
-      # Nodes need namespaces, and a /tmp that is not an overlay.
-      options: --privileged --init --volume /tmp
+      # Nodes need namespaces, and a /tmp that is not an overlay. The rig keeps its stores in /dev/shm.
+      options: --privileged --init --volume /tmp --shm-size=4g
     timeout-minutes: 360
     steps:
       - uses: actions/checkout@v5

@@ -12,7 +12,7 @@ KILLS = 100
 SECONDS = 480
 # Each counter checks itself. What it prints goes to a file of its own.
 COUNT = f'for language in {" ".join(LANGUAGES)}; do "./$language-counter" {SECONDS} >"$language.log" 2>&1 & done; wait'
-# `./x test` covers the other two libraries. This namespace has a /run of its own.
+# `./x test --all` covers the other two libraries. This namespace has a /run of its own.
 GO_AS_A_POD = """
 kubectl create serviceaccount robot
 kubectl create clusterrolebinding robot --clusterrole=cluster-admin --serviceaccount=default:robot

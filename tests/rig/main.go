@@ -71,6 +71,9 @@ func main() {
 		fmt.Printf("\n%s %+v, %d members; took %.0f s; load average %.4s\n", name, p, *members, time.Since(begun).Seconds(), load)
 		results.print()
 	}
+	if hasFailed {
+		log.Fatal("a part gave up on Trireme: see the tables")
+	}
 }
 
 func profileByFlags(name string) profile {

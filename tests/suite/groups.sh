@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Cargo's runner for `./x test`. Every Rust test is in one group, and this runs those of a program that are in TRIREME_TEST_GROUPS.
-# It appends their names to the file TRIREME_TEST_LIST.
+# It appends their names to the file TRIREME_TEST_LIST. TRIREME_TEST_PACKAGES leaves out all other crates.
 #
 #   quick    ./x test --quick, and ./x test
 #   first    ./x test: clusters and sweeps that need no root, and no other program
@@ -16,12 +16,13 @@ find_group() {
     # They need root, Python or git.
     raft-node/*_a_disk_that_is_really_full | server-kubelet/*::a_busy_mount_* | server-network/*/kernel::tests::* | \
       server-rule-planner/*/the_real_kernel_* | trireme-local/*::the_ports_of_a_stopped_process_* | tests-tidy/*) group=second ;;
-    # They stage races of tens of milliseconds.
-    raft-node/*::@(a_quorum_that_is_late_once|survivors_of_a_killed_leader_do_not_stand)_*) group=nightly ;;
+    # They stage races of less than half a second.
+    raft-node/clusters/*::@(a_quorum_that_is_late_once|survivors_of_a_killed_leader_do_not_stand|a_leader_that_loses_its_quorum_again)_* | \
+      raft-node/clusters/*::@(a_member_whose_disk_went_back|a_majority_that_went_back)_*) group=nightly ;;
 
     # Real masters: a rollout and a kill, gRPC, etcd's API, undo and restore.
     tests-e2e/e2e/rollout::* | tests-e2e/e2e/grpc::grpc_api_serves_* | \
-      tests-e2e/*::trace_covers_a_put_through_etcds_api | tests-e2e/e2e/snapshot::backup_under_load_*) group=first ;;
+      tests-e2e/e2e/etcd_api::* | tests-e2e/e2e/snapshot::backup_under_load_*) group=first ;;
     trireme-backup/life/*) group=first ;;
     tests-sim/real/real_worlds_have_no_findings | tests-sim/model/*_that_once_failed_*) group=first ;;
     raft-admission/model_check/* | raft-node/clusters/* | raft-backup/format/* | raft-log/storage/damage::* | server-rule-planner/*)
@@ -34,6 +35,7 @@ find_group() {
   esac
 }
 
+[[ -z ${TRIREME_TEST_PACKAGES:-} || ,$TRIREME_TEST_PACKAGES, = *,$CARGO_PKG_NAME,* ]] || exit 0
 # A documentation test has no harness.
 [[ $1 = */deps/* ]] || exec "$@"
 

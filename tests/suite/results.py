@@ -1,4 +1,4 @@
-"""The results of one `./x test`: lines `OUTCOME<tab>TEST<tab>DETAIL` in the file that TRIREME_TEST_RESULTS names.
+"""The results of a tier: lines `OUTCOME<tab>TEST<tab>DETAIL` in the file that TRIREME_TEST_RESULTS names.
 
 Steps, Python tests and Rust tests (tests/skip) append to it.
 """

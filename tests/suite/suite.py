@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the steps of `./x test --all`, and reports what passed, failed and was skipped."""
+"""Runs the steps of `./x test --all` and `./x nightly`, and reports what passed, failed and was skipped."""
 
 import argparse
 import fnmatch

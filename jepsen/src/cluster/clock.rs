@@ -17,6 +17,12 @@ pub fn library() -> Option<PathBuf> {
     folders.iter().map(|folder| Path::new(folder).join(LIBRARY)).find(|path| path.exists())
 }
 
+/// Whether a program loads no libraries, as that of a release.
+pub fn is_static(program: &Path) -> bool {
+    let libraries = Command::new("ldd").arg(program).output();
+    libraries.is_ok_and(|output| !String::from_utf8_lossy(&output.stdout).contains("libc.so"))
+}
+
 /// Sets the error of a clock, for a process started with [`follow`].
 ///
 /// # Errors

@@ -6,6 +6,7 @@ use anyhow::Result;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use rand::rngs::StdRng;
+use tests_e2e::cluster::binary;
 
 use crate::cluster::{Site, clock};
 use crate::common::faults::Impact;
@@ -60,6 +61,7 @@ impl Requirement {
             Self::Network => {
                 site.links().is_none().then_some("it needs network namespaces: root, /dev/net/tun, iproute2")
             }
+            Self::Clock if clock::is_static(&binary()) => Some("a static binary does not load libfaketime"),
             Self::Clock => clock::library().is_none().then_some("it needs libfaketime: Debian's package faketime"),
             Self::Disk => (!disks).then_some("it needs FUSE: root and /dev/fuse"),
         }

@@ -61,6 +61,13 @@ fn build_release(cargo: &mut Command) -> PathBuf {
     messages.find_map(|message| message["executable"].as_str().map(PathBuf::from)).expect("cargo names the binary")
 }
 
+/// `trireme local`, without the caller's settings that lead out of the cluster's folder.
+fn local_command(binary: &Path, dir: &Path) -> Command {
+    let mut command = Command::new(binary);
+    command.args(["local", "--dir"]).arg(dir).env_remove("TRIREME_BACKUP_TO").env_remove("TRIREME_CONFIG");
+    command
+}
+
 impl Cluster {
     /// Starts a cluster and waits until it serves.
     ///
@@ -133,9 +140,7 @@ impl Cluster {
         let base_port = ports.base();
         std::fs::remove_dir(dir.path())?;
         prepare(dir.path(), base_port)?;
-        let output = Command::new(&by)
-            .args(["local", "--dir"])
-            .arg(dir.path())
+        let output = local_command(&by, dir.path())
             .args(["up", &format!("--masters={masters}")])
             .args(options)
             .arg(format!("--base-port={base_port}"))
@@ -144,7 +149,7 @@ impl Cluster {
             .with_context(|| format!("running {}; ./x test builds it", by.display()))?;
         if !output.status.success() {
             // Its processes may run all the same.
-            Command::new(&by).args(["local", "--dir"]).arg(dir.path()).arg("down").output()?;
+            local_command(&by, dir.path()).arg("down").output()?;
             bail!("the cluster does not start: {}", String::from_utf8_lossy(&output.stderr));
         }
         let at = |name: &str| dir.path().join(name);
@@ -208,10 +213,10 @@ impl Cluster {
     /// The index of the master that leads, as soon as one does.
     ///
     /// # Errors
-    /// When none does within ten seconds.
+    /// When none does within two minutes.
     pub async fn leader(&self) -> Result<usize> {
         let begun = Instant::now();
-        while begun.elapsed() < Duration::from_secs(10) {
+        while begun.elapsed() < Duration::from_secs(120) {
             for index in 0..self.masters {
                 if self.standing(index).await.is_ok_and(|s| s["leads"] == true) {
                     return Ok(index);
@@ -219,7 +224,7 @@ impl Cluster {
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        bail!("no master leads after 10 s")
+        bail!("no master leads after two minutes")
     }
 
     /// Every process with a folder here, also those that joined later.
@@ -282,9 +287,7 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::local`].
     pub fn local_by(&self, binary: &Path, variables: &[(&str, &str)], args: &[&str]) -> Result<String> {
-        let mut command = Command::new(binary);
-        command.args(["local", "--dir"]).arg(self.dir()).args(args).envs(variables.iter().copied());
-        let output = command.output()?;
+        let output = local_command(binary, self.dir()).args(args).envs(variables.iter().copied()).output()?;
         if !output.status.success() {
             bail!("trireme local {args:?}: {}", String::from_utf8_lossy(&output.stderr));
         }

@@ -18,6 +18,8 @@ mod compose;
 mod docs;
 #[path = "docs/docs_commands.rs"]
 mod docs_commands;
+#[path = "store/etcd_api.rs"]
+mod etcd_api;
 #[path = "store/etcd_snapshot.rs"]
 mod etcd_snapshot;
 #[path = "store/etcdctl.rs"]

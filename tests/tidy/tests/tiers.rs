@@ -72,6 +72,28 @@ fn the_workflow_runs_every_nightly_part() {
     assert_eq!(parts, between(&workflow, "part: [", "]").split(", ").collect());
 }
 
+/// A renamed test would fall into another tier unseen.
+#[test]
+fn the_groups_name_tests_that_exist() {
+    let files = tracked_files().into_iter().filter(|path| path.extension().is_some_and(|ending| ending == "rs"));
+    let sources: String = files.map(|path| format!("{} {}", path.display(), read(&path))).collect();
+    let script = read("tests/suite/groups.sh");
+    let words = between(&script, "case $1 in", "esac").split(|c: char| !c.is_alphanumeric() && c != '_');
+    for name in words.filter(|word| word.contains('_')) {
+        assert!(sources.contains(name), "tests/suite/groups.sh names {name}");
+    }
+}
+
+#[test]
+fn every_python_test_is_where_a_runner_looks() {
+    let searched = ["suite", "e2e/clients", "machines", "machines/lifecycle", "machines/vm"];
+    for file in tracked_files() {
+        let Some((directory, name)) = file.to_str().and_then(|path| path.rsplit_once("/test_")) else { continue };
+        let is_searched = directory.strip_prefix("tests/").is_some_and(|below| searched.contains(&below));
+        assert!(is_searched || !name.contains(".py"), "no tier runs {file:?}");
+    }
+}
+
 fn has_tests(source: &str) -> bool {
     source.lines().map(str::trim).any(|line| line == "#[test]" || line.starts_with("#[tokio::test"))
 }

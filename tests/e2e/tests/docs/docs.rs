@@ -124,7 +124,9 @@ impl WorkingFolder {
             .args(["-c", &script])
             .current_dir(self.folder.path())
             .env("PATH", format!("{}:{}", bin.display(), path_and_peers()))
-            .env_remove("TRIREME_DIR");
+            .env_remove("TRIREME_DIR")
+            .env_remove("TRIREME_BACKUP_TO")
+            .env_remove("KUBECONFIG");
         if let Some(kubeconfig) = kubeconfig {
             command.env("KUBECONFIG", kubeconfig);
         }
