@@ -520,7 +520,7 @@ nightly_compare() {
   prepare_comparison
   attempt ./x kubediff --seed "$seed"
   attempt ./x ctrldiff --seed "$seed"
-  attempt ./x machines compare --kubelet "$(cd tests/machines && python3 -c 'import stock_cluster; print(stock_cluster.program("kubelet"))')"
+  attempt ./x machines compare --kubelet "$(tests/conformance/build.sh kubelet)"
 }
 
 nightly_etcd() { attempt ./x etcd; }
