@@ -250,6 +250,11 @@ impl Cluster {
     }
 
     pub async fn try_start(&self, config: NodeConfig) -> Result<Arc<Node>, StartError> {
+        // A start that fails or is dropped ends a real process. Here its tasks close the port a little later.
+        let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+        socket.set_reuseaddr(true).expect("an option");
+        wait_for("the release of the port", move || socket.bind(config.peer_listen).ok()).await;
+
         let name = config.name.clone();
         let exit = match self.exits.clone() {
             Some(said) => {
