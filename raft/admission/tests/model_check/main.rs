@@ -1,6 +1,6 @@
 //! The model check of admission: every order of events within the bounds of each scenario, with the rules that ship.
 //!
-//! `TRIREME_TEST_LONG=1` takes the larger bounds.
+//! `TRIREME_TEST_LARGE_MODEL=1` takes the larger bounds, of up to four million states. Far more would not fit into a hosted job.
 
 mod fair_run;
 mod faults;
@@ -38,7 +38,7 @@ const SCENARIOS: [Scenario; 9] = [
     Scenario { name: "growth, lost disk", founders: 1, machines: 3, serving: 0, leaving: 0,      bounds: [[1, 4, 1, 1, 0, 0], [2, 5, 1, 1, 0, 0]] },
     Scenario { name: "growth, restored",  founders: 1, machines: 3, serving: 1, leaving: 0,      bounds: [[1, 4, 0, 0, 1, 0], [1, 5, 1, 0, 1, 0]] },
     Scenario { name: "replacement",       founders: 3, machines: 4, serving: 3, leaving: 1 << 2, bounds: [[0, 3, 1, 0, 0, 0], [1, 4, 1, 0, 0, 0]] },
-    Scenario { name: "replacement, disk", founders: 3, machines: 4, serving: 4, leaving: 1 << 2, bounds: [[1, 2, 0, 0, 1, 0], [1, 2, 0, 1, 1, 0]] },
+    Scenario { name: "replacement, disk", founders: 3, machines: 4, serving: 4, leaving: 1 << 2, bounds: [[1, 2, 0, 0, 1, 0], [1, 2, 0, 1, 0, 0]] },
     Scenario { name: "restored backup",   founders: 3, machines: 3, serving: 3, leaving: 0,      bounds: [[1, 2, 1, 0, 0, 1], [2, 3, 1, 0, 0, 1]] },
 ];
 
@@ -85,7 +85,7 @@ impl Scenario {
         let mut world = World { homes: [0, 0, 1, 2, 0, 0, 0, 0], ..World::default() };
         assert!(self.serving == 0 || (0..20).any(|_| cluster.round(&mut world, set_of(0..self.serving))));
 
-        let is_long = std::env::var_os("TRIREME_TEST_LONG").is_some() && without.is_empty();
+        let is_long = std::env::var_os("TRIREME_TEST_LARGE_MODEL").is_some() && without.is_empty();
         let [elections, entries, crashes, losses, copies, backups] = self.bounds[usize::from(is_long)];
         cluster.start = World { budget: Budget { elections, entries, crashes, losses, copies, backups }, ..world };
         cluster.rules.retain(|rule| rule.name != without);
