@@ -56,6 +56,10 @@ impl Process {
     pub fn state(&self) -> ProcessState {
         let Ok(text) = fs::read_to_string(self.pid_path()) else { return ProcessState::Absent };
         let Ok(pid) = text.trim().parse::<i32>() else { return ProcessState::Stale };
+        // `spawn` may return while the child still shows its parent's command line.
+        if fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| awaits_exec(&stat, std::process::id())) {
+            return ProcessState::Running(pid);
+        }
         let Ok(line) = fs::read(format!("/proc/{pid}/cmdline")) else { return ProcessState::Stale };
         if line.is_empty() {
             return match without_command_line(pid) {
@@ -228,6 +232,15 @@ fn parse_stat(stat: &str) -> UnnamedProcess {
     }
 }
 
+/// Whether /proc/pid/stat is that of a living child of `parent` that does not run its own program yet.
+fn awaits_exec(stat: &str, parent: u32) -> bool {
+    const PF_FORKNOEXEC: u32 = 0x40;
+    let number = |index| stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(index)?.parse::<u32>().ok();
+    number(1) == Some(parent)
+        && number(6).is_some_and(|flags| flags & PF_FORKNOEXEC != 0)
+        && parse_stat(stat) == UnnamedProcess::Starting
+}
+
 /// Whether SIGKILL is pending for this process, as /proc/pid/status says (proc_pid_status(5)).
 fn is_being_killed(pid: i32) -> bool {
     let Ok(status) = fs::read_to_string(format!("/proc/{pid}/status")) else { return true };
@@ -314,6 +327,18 @@ mod tests {
             ("", UnnamedProcess::Gone),
         ] {
             assert_eq!(parse_stat(stat), expected, "{stat:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_living_child_awaits_its_exec() {
+        for (stat, expected) in [
+            ("7 (trireme) R 5 7 7 0 -1 4194368 0 0", true),
+            ("7 (trireme) R 5 7 7 0 -1 4194304 0 0", false),
+            ("7 (trireme) Z 5 7 7 0 -1 4194368 0 0", false),
+            ("7 (nginx) S 6 7 7 0 -1 4194368 0 0", false),
+        ] {
+            assert_eq!(awaits_exec(stat, 5), expected, "{stat:?}");
         }
     }
 
