@@ -145,6 +145,13 @@ fn random_accident(shell: &Shell, seed: u64) -> Result<()> {
         undo += &format!(" --exclude {SNAPSHOTS}");
         outcome = shell.run(&format!("trireme {undo}"));
     }
+    // Undo deletes no pod that has lost its controller, and names it for the user to delete.
+    let said = outcome.as_ref().err().map(ToString::to_string).unwrap_or_default();
+    let orphans = said.lines().filter_map(|line| line.strip_suffix(" uses; delete that pod first")?.rsplit(' ').next());
+    let orphans = orphans.collect::<Vec<_>>().join(" ");
+    if !orphans.is_empty() && story.contains("--cascade=orphan") {
+        outcome = shell.run(&format!("kubectl -n {namespace} delete pod {orphans} && trireme {undo}"));
+    }
     story += &outcome.context(story.clone())?;
     shell.run(&format!("{script} operate"))?;
     eventually(|| {

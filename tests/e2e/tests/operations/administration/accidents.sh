@@ -30,7 +30,7 @@ refused() {
 database() {
     apply "{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db}, spec: {replicas: $1, selector: {matchLabels: {app: db}},
       persistentVolumeClaimRetentionPolicy: {whenScaled: Delete, whenDeleted: Delete},
-      template: {metadata: {labels: {app: db}}, spec: {containers: [{name: db, image: 'db:1'}]}},
+      template: {metadata: {labels: {app: db}}, spec: {containers: [{name: db, image: 'db:1', volumeMounts: [{name: data, mountPath: /data}]}]}},
       volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]}}"
     soon is sts/db .status.readyReplicas "$1"
     volume=$(field pvc/data-db-0 .spec.volumeName)
