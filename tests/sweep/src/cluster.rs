@@ -205,6 +205,10 @@ impl Cluster {
         if answer.code != 500 || PANICS.with_borrow(|panics| !panics.is_empty()) {
             return;
         }
+        // This cluster reaches no node, and for that kube-apiserver gives a 500 too. The Status may be in protobuf.
+        if String::from_utf8_lossy(&answer.body).contains("error dialing backend") {
+            return;
+        }
         let status: Value = api_json::from_slice(&answer.body).unwrap_or_default();
         let message = text(&status, "message");
         // An error of merging is no Status in kube-apiserver, and so has no reason.
