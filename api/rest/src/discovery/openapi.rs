@@ -46,7 +46,7 @@ pub(super) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMa
     if etag::is_known(headers, &hash) {
         return Ok(etag::respond(media_type, &hash, None));
     }
-    let body = api.openapi.body(format!("{path} {media_type}"), &hash, document).await.map_err(Status::internal)?;
+    let body = api.openapi.body(&hash, document).await.map_err(Status::internal)?;
     let mut response = etag::respond(media_type, &hash, Some(body));
     response.extensions_mut().insert(LongBody);
     if query.split('&').any(|pair| pair.strip_prefix("hash=") == Some(&hash)) {

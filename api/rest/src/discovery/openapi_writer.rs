@@ -54,20 +54,21 @@ impl From<Bytes> for Piece {
 pub(crate) struct OpenApiWriter {
     /// The part of `/openapi/v2` about the built-in kinds. Its size is fixed, and far below what it takes to write it again.
     builtin_swagger: OnceLock<SwaggerFragment>,
-    /// By the document's path and media type, with its hash.
+    /// By name, with the hash of what can change under that name.
     outlines: Mutex<BTreeMap<String, (String, Slot<Outline>)>>,
     writing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl OpenApiWriter {
-    /// The body of the document with this name and hash.
-    pub(super) async fn body(self: &Arc<Self>, name: String, hash: &str, document: Document) -> Result<Body, BoxError> {
+    /// The body of the document with this hash.
+    pub(super) async fn body(self: &Arc<Self>, hash: &str, document: Document) -> Result<Body, BoxError> {
         let sections = |custom: &[CustomVersion], section| -> Vec<Piece> {
             custom.iter().map(|version| Piece::Custom(version.clone(), section)).collect()
         };
         let (outline, paths, schemas) = match document {
             Document::Small(text) => return Ok(text.into()),
             Document::Swagger { builtin, custom, remote, is_protobuf } => {
+                let name = if is_protobuf { "v2 protobuf" } else { "v2 JSON" }.to_owned();
                 let outline =
                     self.outline(name, hash, move |this| this.swagger(&builtin, &remote, is_protobuf)).await?;
                 if is_protobuf {
@@ -77,7 +78,7 @@ impl OpenApiWriter {
                 }
             }
             Document::GroupVersion { kinds, custom } => {
-                let outline = self.outline(name, hash, move |_| openapi::v3(&kinds)).await?;
+                let outline = self.outline(openapi::v3_key(&kinds), "", move |_| openapi::v3(&kinds)).await?;
                 (outline, sections(&custom, Section::V3Paths), sections(&custom, Section::V3Schemas))
             }
         };
@@ -167,5 +168,37 @@ impl OpenApiWriter {
         };
         let fragments = [builtin, &SwaggerFragment::new(merged("paths"), merged("definitions"))];
         if is_protobuf { swagger_protobuf(&fragments) } else { swagger_json(&fragments) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+    use api_kinds::apiextensions::Crd;
+
+    use super::*;
+
+    fn custom_kind(group: &str, subresources: &Value) -> &'static Kind {
+        let names = json!({"plural": "widgets", "kind": "Widget"});
+        let definition = json!({
+            "metadata": {"name": format!("widgets.{group}")},
+            "spec": {"group": group, "names": names, "versions": [{"name": "v1", "subresources": subresources}]},
+            "status": {"acceptedNames": names, "conditions": [{"type": "Established", "status": "True"}]},
+        });
+        Crd::parse(definition.to_string().as_bytes()).unwrap().kind("v1").unwrap()
+    }
+
+    #[tokio::test]
+    async fn custom_groups_share_their_outlines() {
+        let writer = Arc::new(OpenApiWriter::default());
+        for group in ["a.example.com", "b.example.com", "c.example.com"] {
+            for subresources in [json!({}), json!({"status": {}}), json!({"scale": {}})] {
+                let kinds = vec![custom_kind(group, &subresources)];
+                let expected = openapi::v3(&kinds).chunks().concat();
+                let body = writer.body(group, Document::GroupVersion { kinds, custom: Vec::new() }).await.unwrap();
+                assert_eq!(axum::body::to_bytes(body, usize::MAX).await.unwrap(), expected);
+            }
+        }
+        assert_eq!(writer.outlines.lock().len(), 2, "one with Scale, and one without");
     }
 }

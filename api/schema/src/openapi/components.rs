@@ -57,13 +57,21 @@ pub fn standard_properties(metadata: &str, dialect: Dialect) -> [(&'static str, 
 
 /// The built-in schemas of kinds, their lists and subresources, some `others`, and all that they refer to, by name.
 pub(super) fn of_kinds<'n>(kinds: &[&Kind], others: impl IntoIterator<Item = &'n str>, dialect: Dialect) -> Map {
-    let mut names: Vec<String> = others.into_iter().chain(COMMON).map(str::to_owned).collect();
+    let mut names = roots(kinds);
+    names.extend(others.into_iter().chain(COMMON).map(str::to_owned));
+    named(names.iter().map(String::as_str), dialect)
+}
+
+/// The names of the built-in schemas of kinds, their lists and subresources.
+pub(super) fn roots(kinds: &[&Kind]) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
     for kind in kinds {
         let parts = kind.subresources.iter().filter_map(|subresource| subresource_schema(kind, subresource));
         names.extend(parts.chain([kind.schema]).map(str::to_owned).chain([format!("{}List", kind.schema)]));
         names.extend((!kind.is_custom() && kind.verbs.contains(&"watch")).then(|| WATCH_EVENT.to_owned()));
     }
-    named(names.iter().map(String::as_str), dialect)
+    names.retain(|name| Definitions::builtin().named(name).is_some());
+    names
 }
 
 /// Built-in schemas and all that they refer to, by name.

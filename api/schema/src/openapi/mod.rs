@@ -55,6 +55,12 @@ pub fn v3(kinds: &[&Kind]) -> Outline {
     v3_document(items, components::of_kinds(kinds, resources.as_ref().map(|path| &*path.schema), Dialect::V3))
 }
 
+/// All that decides the outline of [`v3`]. It has no custom name, so a cache by this key does not grow as groups come and go.
+pub fn v3_key(kinds: &[&Kind]) -> String {
+    let builtin: Vec<_> = kinds.iter().filter(|kind| !kind.is_custom()).map(|kind| kind.schema).collect();
+    format!("{builtin:?} {:?}", components::roots(kinds))
+}
+
 /// The run of a custom kind's paths in its v3 document.
 pub fn v3_paths(kind: &Kind) -> Bytes {
     let mut items = Map::new();
