@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use raft_node::Timing;
 use raft_state::store::{ReadLevel, Store};
 
-use crate::cluster::{Cluster, TIMEOUT, create, sees, wait_for};
+use crate::cluster::{Cluster, TIMEOUT, create, sees, sees_soon, wait_for};
 use crate::durations::{SEVERAL_ELECTIONS, start_steady};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -18,8 +18,7 @@ async fn a_member_back_from_a_partition_causes_no_election() {
     for peer in (1..=3).filter(|id| *id != outsider) {
         cluster.faults.cut(outsider, peer);
     }
-    let mut status = cluster.node(outsider).status();
-    tokio::time::timeout(TIMEOUT, status.wait_for(|s| !s.ready)).await.expect("in time").expect("a status");
+    sees_soon(cluster.node(outsider), "it is not ready", |s| !s.ready).await;
     let until = Instant::now() + SEVERAL_ELECTIONS;
     while Instant::now() < until {
         cluster.create_one(leader).await;
@@ -27,7 +26,7 @@ async fn a_member_back_from_a_partition_causes_no_election() {
     let stale = cluster.node(outsider).read(ReadLevel::Linearizable, Instant::now() + Duration::from_millis(200)).await;
     assert!(stale.is_err(), "cut off, and yet it read");
     cluster.faults.heal();
-    tokio::time::timeout(TIMEOUT, status.wait_for(|s| s.ready)).await.expect("in time").expect("a status");
+    sees_soon(cluster.node(outsider), "it is ready", |s| s.ready).await;
     let name = cluster.create_one(outsider).await;
     assert!(sees(cluster.node(leader), &name).await);
     let now = cluster.node(leader).status().borrow().clone();
@@ -43,8 +42,7 @@ async fn an_isolated_leader_stops_and_the_others_elect_another() {
         cluster.faults.cut(old, peer);
     }
     let cut = Instant::now();
-    let mut status = cluster.node(old).status();
-    tokio::time::timeout(TIMEOUT, status.wait_for(|s| !s.leads)).await.expect("in time").expect("a status");
+    sees_soon(cluster.node(old), "it steps down", |s| !s.leads).await;
     let lapsed = cut.elapsed();
     let new = cluster.leader_other_than(old).await;
     let elected = cut.elapsed();
@@ -72,14 +70,13 @@ async fn an_isolated_leader_stops_and_the_others_elect_another() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_of_a_leader_without_a_quorum_is_not_ready() {
     let (cluster, minority, others) = two_and_three().await;
-    let mut status = cluster.node(minority[1]).status();
-    tokio::time::timeout(TIMEOUT, status.wait_for(|s| s.ready)).await.expect("in time").expect("a status");
+    sees_soon(cluster.node(minority[1]), "it is ready", |s| s.ready).await;
     for far in &others {
         minority.iter().for_each(|near| cluster.faults.cut(*near, *far));
     }
-    tokio::time::timeout(TIMEOUT, status.wait_for(|s| !s.ready)).await.expect("in time").expect("a status");
+    sees_soon(cluster.node(minority[1]), "it is not ready", |s| !s.ready).await;
     cluster.faults.heal();
-    tokio::time::timeout(TIMEOUT, status.wait_for(|s| s.ready)).await.expect("in time").expect("a status");
+    sees_soon(cluster.node(minority[1]), "it is ready", |s| s.ready).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use raft_node::{AdminError, Node, REVISION_BUMP, Timing, inspect, recover};
 use raft_state::store::{Member, MemberKind, ReadLevel, Store, StoreStatus};
 
-use crate::cluster::{Cluster, TIMEOUT, create, key, sees};
+use crate::cluster::{Cluster, TIMEOUT, create, key, sees, sees_soon};
 use crate::durations::start_steady;
 
 fn deadline() -> Instant {
@@ -21,17 +21,6 @@ fn voters(status: &StoreStatus) -> BTreeSet<u64> {
 
 fn ids(status: &StoreStatus) -> BTreeSet<u64> {
     status.members.iter().map(|m| m.id).collect()
-}
-
-/// Waits until a member sees what is wanted.
-#[track_caller]
-fn sees_soon(node: &Arc<Node>, what: &str, wanted: impl Fn(&StoreStatus) -> bool) -> impl Future<Output = ()> {
-    let (mut status, what, node) = (node.status(), what.to_owned(), node.clone());
-    let place = std::panic::Location::caller();
-    async move {
-        let seen = tokio::time::timeout(TIMEOUT, status.wait_for(|s| wanted(s))).await.is_ok_and(|s| s.is_ok());
-        assert!(seen, "{place}: {what}: {:?}\n{}", node.status().borrow(), node.describe());
-    }
 }
 
 async fn votes(node: &Arc<Node>, expected: impl IntoIterator<Item = u64>) {

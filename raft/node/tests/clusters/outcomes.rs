@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raft_node::Node;
-use raft_state::store::{Interruption, ProposeError, Rejection, Store};
+use raft_state::store::{Interruption, ProposeError, Rejection};
 use tokio::task::JoinHandle;
 
-use crate::cluster::{Cluster, TIMEOUT, create, sees};
+use crate::cluster::{Cluster, TIMEOUT, create, sees, sees_soon};
 use crate::durations::start_steady;
 
 /// A write in progress.
@@ -39,10 +39,7 @@ async fn leader_without_followers() -> (Cluster, u64, Vec<Writing>, Vec<Writing>
     }
     // A leader may have three uncommitted entries, so there is room for the later writes.
     let logged: Vec<Writing> = (0..2).map(|number| write(&node, &format!("logged-{number}"))).collect();
-    tokio::time::timeout(TIMEOUT, node.status().wait_for(|status| !status.leads))
-        .await
-        .expect("in time")
-        .expect("a status");
+    sees_soon(&node, "it steps down", |s| !s.leads).await;
     for other in others {
         cluster.kill(other).await;
     }
@@ -82,10 +79,7 @@ async fn a_write_that_found_no_leader_is_not_applied_later() {
         cluster.kill(other).await;
     }
     let node = cluster.node(follower).clone();
-    tokio::time::timeout(TIMEOUT, node.status().wait_for(|status| !status.ready))
-        .await
-        .expect("in time")
-        .expect("a status");
+    sees_soon(&node, "it is not ready", |s| !s.ready).await;
     let late = create(&node, "late", Instant::now() + Duration::from_millis(200)).await;
     assert_eq!(late, Err(ProposeError::NotApplied(Rejection::DeadlineExceeded)));
     for other in (1..=3).filter(|id| *id != follower) {

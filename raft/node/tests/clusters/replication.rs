@@ -9,7 +9,7 @@ use raft_node::Node;
 use raft_state::store::{Interruption, ProposeError, ReadError, ReadLevel, Rejection, Store};
 use raft_state::{Command, Outcome};
 
-use crate::cluster::{Cluster, TIMEOUT, create, create_command, key, sees};
+use crate::cluster::{Cluster, TIMEOUT, create, create_command, key, sees, sees_soon};
 use crate::durations::assert_within;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -109,7 +109,7 @@ async fn without_a_quorum_a_call_ends_at_its_deadline() {
         cluster.kill(id).await;
     }
     let node = cluster.node(leader).clone();
-    tokio::time::timeout(TIMEOUT, node.status().wait_for(|s| !s.leads)).await.expect("in time").expect("a status");
+    sees_soon(&node, "it steps down", |s| !s.leads).await;
     let patience = Duration::from_millis(300);
     let started = Instant::now();
     let written = create(&node, "lost", Instant::now() + patience).await;

@@ -449,6 +449,17 @@ pub async fn create(node: &Node, name: &str, deadline: Instant) -> Result<u64, P
     }
 }
 
+/// Waits until a member sees what is wanted.
+#[track_caller]
+pub fn sees_soon(node: &Arc<Node>, what: &str, wanted: impl Fn(&StoreStatus) -> bool) -> impl Future<Output = ()> {
+    let (mut status, what, node) = (node.status(), what.to_owned(), node.clone());
+    let place = std::panic::Location::caller();
+    async move {
+        let seen = tokio::time::timeout(TIMEOUT, status.wait_for(|s| wanted(s))).await.is_ok_and(|s| s.is_ok());
+        assert!(seen, "{place}: {what}: {:?}\n{}", node.status().borrow(), node.describe());
+    }
+}
+
 /// Whether a linearizable read at a member sees an object.
 pub async fn sees(node: &Node, name: &str) -> bool {
     let snapshot = node.read(ReadLevel::Linearizable, Instant::now() + TIMEOUT).await.expect("a read");
