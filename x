@@ -549,6 +549,7 @@ nightly_bench() {
   attempt ./x bench node
   attempt ./x bench service
   attempt ./x machines footprint
+  attempt ./x chaos nodes --beside-stock
 }
 
 nightly_soak() { attempt ./x bench soak; }
