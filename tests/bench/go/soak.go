@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -26,17 +26,20 @@ const (
 type gauge struct {
 	name      string
 	tolerance float64
+	interval  time.Duration
 	read      func(c *cluster, member int) float64
 }
 
 // A tolerance is a few of the steps in which its gauge moves: memtables, tables, or the series of one CRD.
 var gauges = []gauge{
-	// Without the code, which the kernel loads and evicts as it likes.
-	{"heap and stacks, MiB", 4, func(c *cluster, m int) float64 { return c.members[m].memoryMiB("RssAnon") }},
-	{"descriptors", 16, func(c *cluster, m int) float64 { return float64(len(must(os.ReadDir(c.members[m].procFile("fd"))))) }},
-	{"log on disk, MiB", 16, func(_ *cluster, m int) float64 { return diskMiB(m, "log") }},
-	{"state and snapshots on disk, MiB", 16, func(_ *cluster, m int) float64 { return diskMiB(m, "state") + diskMiB(m, "snapshots") }},
-	{"metric series", 200, metricSeries},
+	// Without the code, which the kernel loads and evicts as it likes. A tooth is higher than the tolerance, and its
+	// top is brief: rare readings would hit it by chance.
+	{"heap and stacks, MiB", 4, time.Second / 4, func(c *cluster, m int) float64 { return c.members[m].memoryMiB("RssAnon") }},
+	{"cache, MiB", 1, 10 * time.Second, cacheMiB},
+	{"descriptors", 16, time.Minute, func(c *cluster, m int) float64 { return float64(len(must(os.ReadDir(c.members[m].procFile("fd"))))) }},
+	{"log on disk, MiB", 16, time.Minute, func(_ *cluster, m int) float64 { return diskMiB(m, "log") }},
+	{"state and snapshots on disk, MiB", 16, time.Minute, func(_ *cluster, m int) float64 { return diskMiB(m, "state") + diskMiB(m, "snapshots") }},
+	{"metric series", 200, time.Minute, metricSeries},
 }
 
 func soak() {
@@ -47,44 +50,46 @@ func soak() {
 	c.startTrireme(3, fmt.Sprintf("--history-keep=%.0fs", length.Seconds()/12), "--snapshot-log-bytes=2097152", "--keep-log-bytes=2097152")
 	defer c.spawnNodes(soakNodes).kill()
 
-	sampleCount := max(3, int(length/time.Minute))
-	samples := make([][3][]float64, len(gauges))
-	sampling := time.Tick(length / time.Duration(sampleCount))
-	churnInterval := max(length/churnRounds, time.Second)
-	churning := time.Tick(churnInterval)
+	peaks := make([][3][3]float64, len(gauges))
+	var sampling sync.WaitGroup
+	for index, g := range gauges {
+		sampling.Go(func() { peaks[index] = g.peaks(c, length) })
+	}
+	churning := time.Tick(max(length/churnRounds, time.Second))
 	remove := func() {}
 	rounds := 0
-	for len(samples[0][0]) < sampleCount {
-		select {
-		case <-churning:
-			remove()
-			remove = addTenant(rounds)
-			rounds++
-		case <-sampling:
-			line := fmt.Sprintf("m%d leads", c.leader())
-			for index, g := range gauges {
-				line += "; " + g.name + ":"
-				for m := range c.members {
-					value := g.read(c, m)
-					samples[index][m] = append(samples[index][m], value)
-					line += " " + rounded(value)
-				}
-			}
-			log.Print(line)
-		}
+	for begun := time.Now(); time.Since(begun) < length; rounds++ {
+		remove()
+		remove = addTenant(rounds)
+		<-churning
 	}
+	sampling.Wait()
 
 	results := newTable("%d namespaces and CRDs in %v", rounds, length)
 	for index, g := range gauges {
-		for m, values := range samples[index] {
-			middle := slices.Max(values[sampleCount/3 : 2*sampleCount/3])
-			last := slices.Max(values[2*sampleCount/3:])
+		for m := range c.members {
+			middle, last := peaks[index][1][m], peaks[index][2][m]
 			results.add(g.name, "Middle third", middle)
 			results.add(g.name, "Last third", last)
-			expect(last <= middle+g.tolerance, "m%d: %s grew from %.0f to %.0f", m, g.name, middle, last)
+			expect(last <= middle+g.tolerance, "m%d: %s grew from %.1f to %.1f", m, g.name, middle, last)
 		}
 	}
 	fmt.Println(results)
+}
+
+// peaks reads a gauge for the length of the soak, and returns its peaks by third and member.
+func (g gauge) peaks(c *cluster, length time.Duration) (peaks [3][3]float64) {
+	begun := time.Now()
+	for third := range peaks {
+		for end := begun.Add(length * time.Duration(third+1) / 3); time.Now().Before(end); {
+			time.Sleep(min(g.interval, time.Until(end)))
+			for m := range c.members {
+				peaks[third][m] = max(peaks[third][m], g.read(c, m))
+			}
+		}
+		log.Printf("third %d, m%d leads: %s: %.1f", third+1, c.leader(), g.name, peaks[third])
+	}
+	return peaks
 }
 
 // addTenant creates a namespace, a CRD, objects and watches on a new connection, all with names that never come again.
@@ -135,10 +140,21 @@ func diskMiB(member int, directory string) (size float64) {
 	return size
 }
 
-func metricSeries(_ *cluster, member int) (count float64) {
+func metrics(member int) string {
 	admin := adminClient(apiAddress(member))
 	defer admin.close()
-	for line := range strings.Lines(admin.read("/metrics")) {
+	return admin.read("/metrics")
+}
+
+func cacheMiB(_ *cluster, member int) float64 {
+	_, rest, _ := strings.Cut(metrics(member), `trireme_memory_pool_bytes{pool="cache",quantity="used"}`)
+	var bytes float64
+	must(fmt.Sscan(rest, &bytes))
+	return bytes / mebibyte
+}
+
+func metricSeries(_ *cluster, member int) (count float64) {
+	for line := range strings.Lines(metrics(member)) {
 		if line[0] != '#' {
 			count++
 		}
