@@ -250,6 +250,10 @@ impl Runner {
 
     fn wake_for(&mut self, change: &Change) {
         for row in 0..self.controllers.len() {
+            // A timer can be due in years, like that of a Job's TTL. It must not outlive its object.
+            if change.new.is_none() && self.controllers[row].kind.is_some_and(|kind| change.is(kind)) {
+                self.fire_timer((row, change.key.clone()));
+            }
             self.handle(row, change);
         }
     }
@@ -359,16 +363,20 @@ impl Runner {
         self.timers.insert((steady_us, item));
     }
 
+    /// Removes an item's timer, if it has one, and wakes the item. That is safe at any time: its plan says when to come back.
+    fn fire_timer(&mut self, item: Item) {
+        let Some((timed, at_us)) = self.timer_of.remove_entry(&item) else { return };
+        self.timers.remove(&(at_us, timed));
+        self.timer_counts[item.0] -= 1;
+        self.wake(item);
+    }
+
     /// Wakes the keys whose time or revision has come.
     fn wake_due(&mut self, now: Moment) {
         let offset_us = now.wall_us - now.steady_us;
         let has_jumped = self.clock_offset_us.replace(offset_us).is_some_and(|last| offset_us - last > CLOCK_JUMP_US);
-        while self.timers.first().is_some_and(|(at, _)| has_jumped || *at <= now.steady_us)
-            && let Some((_, item)) = self.timers.pop_first()
-        {
-            self.timer_of.remove(&item);
-            self.timer_counts[item.0] -= 1;
-            self.wake(item);
+        while let Some((_, item)) = self.timers.first().filter(|(at, _)| has_jumped || *at <= now.steady_us) {
+            self.fire_timer(item.clone());
         }
         while self.deferred.first().is_some_and(|(revision, _)| *revision <= self.view.revision())
             && let Some((_, item)) = self.deferred.pop_first()

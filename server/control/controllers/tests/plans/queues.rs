@@ -3,6 +3,7 @@
 use api_json::{Value, json};
 use api_types::View as _;
 use api_types::apps::StatefulSet;
+use raft_state::Snapshot;
 use server_controllers::runner::PlanResult;
 use server_controllers::{Controller, Intent, Key, Moment, Plan, Runner};
 
@@ -51,6 +52,21 @@ fn timer_is_counted_until_it_fires() {
         let now = Moment { wall_us: seconds * 1_000_000, steady_us: seconds * 1_000_000 };
         while runner.next(now).is_some() {}
         assert_eq!(runner.depths().iter().map(|depth| depth.timed).sum::<usize>(), timed, "after {seconds} s");
+    }
+}
+
+#[test]
+fn timer_ends_with_its_object() {
+    let event = json!({"metadata": {"uid": "u", "creationTimestamp": "1970-01-01T00:00:00Z"}});
+    let mut runner = Runner::new(view(&["a", "b"].map(|name| (format!("core/events/m/{name}"), event.clone()))));
+    while runner.next(Moment::default()).is_some() {}
+    for (name, revision, timed, next_us) in [("a", 10, 1, Some(3_600_000_000)), ("b", 11, 0, None)] {
+        let key = format!("/registry/core/events/m/{name}");
+        runner.on_event(&tests_solo::event(&key, event.to_string(), revision, true));
+        runner.advance(revision, Snapshot::default());
+        assert!(runner.next(Moment::default()).is_none());
+        assert_eq!(runner.depths().iter().map(|depth| depth.timed).sum::<usize>(), timed, "without {name}");
+        assert_eq!(runner.next_timer_us(), next_us, "without {name}");
     }
 }
 
