@@ -6,9 +6,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft_node::{Scrub, StartError};
-use raft_state::store::Store;
 
-use crate::cluster::{Cluster, TIMEOUT, sees, wait_for};
+use crate::cluster::{Cluster, sees, sees_soon, wait_for};
 
 /// The newest file in a folder whose name ends so.
 fn newest(folder: &Path, end: &str) -> PathBuf {
@@ -55,9 +54,7 @@ async fn a_damaged_member_is_rebuilt_under_a_new_id() {
         damage(&data);
         let again = cluster.start_one(victim).await;
         assert_eq!(again.id(), 4, "{what}: a new id, for its vote is lost");
-        let mut status = again.status();
-        let serves = status.wait_for(|s| s.ready && s.members.iter().any(|m| m.id == 4 && m.voter));
-        tokio::time::timeout(TIMEOUT, serves).await.expect("in time").expect("a status");
+        sees_soon(&again, what, |s| s.ready && s.members.iter().any(|m| m.id == 4 && m.voter)).await;
         for name in &names {
             assert!(sees(&again, name).await, "{what}: {name}");
         }

@@ -8,7 +8,7 @@ use raft_state::store::Store;
 use raft_state::txn::{Op, Put};
 use raft_state::{Command, Outcome, Txn};
 
-use crate::cluster::{Cluster, TIMEOUT};
+use crate::cluster::{Cluster, TIMEOUT, sees_soon};
 use crate::durations::assert_within;
 
 const TTL: Duration = Duration::from_secs(2);
@@ -161,11 +161,7 @@ async fn leases_keep_their_remaining_time_across_leaders() {
         // A deadline grows by the time that its message takes.
         assert_within(after.saturating_sub(before), Duration::from_millis(10));
         assert!(left(&follower, 2).await + renewed.elapsed() >= LONG, "a renewal was lost");
-        let mut status = cluster.start_one(leader).await.status();
-        tokio::time::timeout(TIMEOUT, status.wait_for(|status| status.ready))
-            .await
-            .expect("in time")
-            .expect("a status");
+        sees_soon(&cluster.start_one(leader).await, "ready", |status| status.ready).await;
     }
     assert!(after < LONG - Duration::from_millis(500), "a new leader gave the time back: {after:?}");
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use raft_node::{Node, NodeConfig};
-use raft_state::store::{Member, MemberKind, Store, StoreStatus};
+use raft_state::store::{Member, MemberKind, StoreStatus};
 
-use crate::cluster::{Cluster, TIMEOUT, sees};
+use crate::cluster::{Cluster, sees, sees_soon};
 
 type Addresses = BTreeMap<u64, (String, String)>;
 
@@ -17,9 +17,7 @@ fn listed(status: &StoreStatus) -> Addresses {
 }
 
 async fn wait_listed(node: &Arc<Node>, expected: &Addresses, why: &str) {
-    let mut status = node.status();
-    let seen = tokio::time::timeout(TIMEOUT, status.wait_for(|now| listed(now) == *expected)).await;
-    assert!(seen.is_ok(), "{why}: {expected:?} is not listed: {:?}", node.status().borrow());
+    sees_soon(node, &format!("{why}: {expected:?} is listed"), |now| listed(now) == *expected).await;
 }
 
 /// Kills all members, moves some, and starts all again. Those in `told` are started with the new addresses of all, the
@@ -83,8 +81,7 @@ async fn members_that_joined_are_found_when_all_addresses_change() {
         cluster.join(kind).await;
     }
     let votes = |now: &StoreStatus| now.members.iter().filter(|member| member.voter).count() == 5;
-    let mut status = cluster.node(1).status();
-    tokio::time::timeout(TIMEOUT, status.wait_for(votes)).await.expect("five voters").expect("a member");
+    sees_soon(cluster.node(1), "five voters", votes).await;
     let all = |cluster: &mut Cluster| (1..=6).for_each(|slot| cluster.relocate(slot));
     // The first members do not know the addresses of those that joined, and two members know none.
     let addresses = move_and_restart(&mut cluster, all, &[1, 4, 5, 6]).await;

@@ -248,9 +248,7 @@ async fn reads_see_acknowledged_writes_through_elections() {
 }
 
 async fn wait_ready(cluster: &Cluster, id: u64) {
-    let mut status = cluster.node(id).status();
-    let ready = tokio::time::timeout(TIMEOUT, status.wait_for(|s| s.ready)).await;
-    assert!(ready.is_ok(), "member {id} gets ready: {:?}", cluster.statuses());
+    sees_soon(cluster.node(id), "ready", |s| s.ready).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
