@@ -31,16 +31,18 @@ pub fn disable_huge_pages() {
 }
 
 /// Makes glibc give back the blocks of a flushed memtable. Left to itself, it raises its thresholds at the first flush, and each
-/// thread keeps the most that it ever had. To be called before there are threads.
+/// thread keeps the most that it ever had. It gets one arena, because free space in one is of no use to the threads of another,
+/// and few threads are inside RocksDB at a time. To be called before there are threads.
 #[cfg(all(target_env = "gnu", not(feature = "one-allocator")))]
 #[expect(unsafe_code, reason = "glibc has no other way to say it, but the environment")]
 pub fn configure_glibc() {
-    use nix::libc::{M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, mallopt};
+    use nix::libc::{M_ARENA_MAX, M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, mallopt};
 
     /// Just under a block of a memtable, which is an eighth of a write buffer.
     const THRESHOLD_BYTES: i32 = 500_000;
-    for threshold in [M_MMAP_THRESHOLD, M_TRIM_THRESHOLD] {
+    for (option, value) in [(M_MMAP_THRESHOLD, THRESHOLD_BYTES), (M_TRIM_THRESHOLD, THRESHOLD_BYTES), (M_ARENA_MAX, 1)]
+    {
         // SAFETY: it takes two numbers, and ignores what it does not know.
-        unsafe { mallopt(threshold, THRESHOLD_BYTES) };
+        unsafe { mallopt(option, value) };
     }
 }
