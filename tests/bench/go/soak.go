@@ -9,8 +9,10 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -27,6 +29,7 @@ type gauge struct {
 	name      string
 	tolerance float64
 	interval  time.Duration
+	peak      func(readings []float64) float64
 	read      func(c *cluster, member int) float64
 }
 
@@ -34,13 +37,18 @@ type gauge struct {
 var gauges = []gauge{
 	// Without the code, which the kernel loads and evicts as it likes. A tooth is higher than the tolerance, and its
 	// top is brief: rare readings would hit it by chance.
-	{"heap and stacks, MiB", 4, time.Second / 4, func(c *cluster, m int) float64 { return c.members[m].memoryMiB("RssAnon") }},
-	{"cache, MiB", 1, 10 * time.Second, cacheMiB},
-	{"descriptors", 16, time.Minute, func(c *cluster, m int) float64 { return float64(len(must(os.ReadDir(c.members[m].procFile("fd"))))) }},
-	{"log on disk, MiB", 16, time.Minute, func(_ *cluster, m int) float64 { return diskMiB(m, "log") }},
-	{"state and snapshots on disk, MiB", 16, time.Minute, func(_ *cluster, m int) float64 { return diskMiB(m, "state") + diskMiB(m, "snapshots") }},
-	{"metric series", 200, time.Minute, metricSeries},
+	{"heap and stacks, MiB", 4, time.Second / 4, highest, func(c *cluster, m int) float64 { return c.members[m].memoryMiB("RssAnon") }},
+	{"cache, MiB", 1, 10 * time.Second, highest, cacheMiB},
+	{"descriptors", 16, time.Minute, highest, func(c *cluster, m int) float64 { return float64(len(must(os.ReadDir(c.members[m].procFile("fd"))))) }},
+	{"log on disk, MiB", 16, time.Minute, highest, func(_ *cluster, m int) float64 { return diskMiB(m, "log") }},
+	// A compaction holds its old and new tables for a moment, which no rate of readings is sure to hit.
+	{"state and snapshots on disk, MiB", 8, time.Second, ninthDecile, func(_ *cluster, m int) float64 { return diskMiB(m, "state", "snapshots") }},
+	{"metric series", 200, time.Minute, highest, metricSeries},
 }
+
+func highest(readings []float64) float64 { return slices.Max(readings) }
+
+func ninthDecile(readings []float64) float64 { return quantile(readings, 0.9) }
 
 func soak() {
 	length := cmp.Or(*duration, 2*time.Hour)
@@ -81,11 +89,15 @@ func soak() {
 func (g gauge) peaks(c *cluster, length time.Duration) (peaks [3][3]float64) {
 	begun := time.Now()
 	for third := range peaks {
-		for end := begun.Add(length * time.Duration(third+1) / 3); time.Now().Before(end); {
+		var readings [3][]float64
+		for end := begun.Add(length * time.Duration(third+1) / 3); readings[0] == nil || time.Now().Before(end); {
 			time.Sleep(min(g.interval, time.Until(end)))
 			for m := range c.members {
-				peaks[third][m] = max(peaks[third][m], g.read(c, m))
+				readings[m] = append(readings[m], g.read(c, m))
 			}
+		}
+		for m := range c.members {
+			peaks[third][m] = g.peak(readings[m])
 		}
 		log.Printf("third %d, m%d leads: %s: %.1f", third+1, c.leader(), g.name, peaks[third])
 	}
@@ -129,14 +141,21 @@ func addTenant(number int) (remove func()) {
 	}
 }
 
-func diskMiB(member int, directory string) (size float64) {
-	// The master deletes files during the walk, so errors are expected.
-	_ = filepath.Walk(fmt.Sprint("data", member, "/", directory), func(_ string, file fs.FileInfo, err error) error {
-		if err == nil {
-			size += float64(file.Size()) / mebibyte
-		}
-		return nil
-	})
+// diskMiB counts each file once: a snapshot consists of hard links to the state's tables.
+func diskMiB(member int, directories ...string) (size float64) {
+	byInode := map[uint64]int64{}
+	for _, directory := range directories {
+		// The master deletes files during the walk, so errors are expected.
+		_ = filepath.Walk(fmt.Sprint("data", member, "/", directory), func(_ string, file fs.FileInfo, err error) error {
+			if err == nil {
+				byInode[file.Sys().(*syscall.Stat_t).Ino] = file.Size()
+			}
+			return nil
+		})
+	}
+	for _, bytes := range byInode {
+		size += float64(bytes) / mebibyte
+	}
 	return size
 }
 
