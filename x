@@ -414,7 +414,8 @@ test_all() {
 
   # Large objects fill the store soonest, and controllers add to these.
   step "a round of the memory search" "$target/debug/sweep" memory --seed 1 --kind Deployment --shape padded --bytes 120000
-  # Last and alone: its masters fill two cores.
+  # Last and alone: their masters fill two cores.
+  step "machines that stay off, and closed ports" "$target/debug/chaos" --sample --minutes 0.4 --masters 3 --seed 1 --nemesis machines-off,closed-ports
   step "half a minute of faults on three masters, and half a minute on five" "$target/debug/chaos" --sample --minutes 1 --seed 1
   tests/suite/suite.py report
 }
@@ -477,7 +478,7 @@ nightly_sim() {
   local script
   attempt ./x sim --from "$seed" --seconds 1200
   attempt ./x sim --from "$seed" --seconds 1200 --shipped
-  for script in kill-in-install late-answers spare-follower lasting disk-loss; do
+  for script in kill-in-install late-answers spare-follower lasting failover disk-loss; do
     attempt ./x sim --from "$seed" --seconds 300 --shipped --script "$script"
   done
 }

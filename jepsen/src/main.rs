@@ -64,7 +64,7 @@ struct Arguments {
     /// Shows that planted bugs are found: all, or the one that is named. TRIREME_BIN must name a binary that has them.
     #[arg(long, value_name = "BUG", num_args = 0..=1, default_missing_value = "all")]
     planted: Option<String>,
-    /// Only the workloads, nemeses and planted bugs of CI. Judges safety and outcomes, and no durations.
+    /// Only the workloads, nemeses and planted bugs of CI. Judges safety, outcomes and that each majority serves, but no durations.
     #[arg(long, conflicts_with = "workload")]
     sample: bool,
     /// Runs only this many rounds under lasting conditions for each cluster size, with consecutive seeds.

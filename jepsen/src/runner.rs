@@ -15,6 +15,7 @@ use crate::common::record::{Replica, RoundRecord};
 use crate::common::result::RoundResult;
 use crate::common::stalls::StallRecorder;
 use crate::nemeses::nemesis::{Nemesis, Requirement};
+use crate::round::service::Probe;
 use crate::round::{NAMESPACE, Round};
 use crate::workloads::workload::Workload;
 use crate::{checkers, cluster, progress, schedule, status_poller, supervisor};
@@ -87,6 +88,7 @@ pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
     let stalls = Arc::new(StallRecorder::default());
     let _recording_stalls = stalls.start(begun);
     let (end, stop) = watch::channel(false);
+    let is_quiet = plan.workloads.iter().all(|workload| workload.name == "ready");
     let round = Arc::new(Round {
         cluster,
         recorder: Recorder::new(begun),
@@ -94,7 +96,8 @@ pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
         faults: Default::default(),
         timeline: Default::default(),
         exits: Default::default(),
-        has_removed: false.into(),
+        network: Default::default(),
+        probe: Some(if is_quiet { Probe::Read } else { Probe::Write }),
         stalls,
         first_revision,
         seed: plan.seed,

@@ -22,7 +22,7 @@ const RECOVERY_LIMIT: Duration = Duration::from_secs(20);
 pub struct Step {
     /// The earliest time at which it begins.
     pub at: Duration,
-    /// How long it lasts.
+    /// How long it lasts at least. It stays until the majority has served.
     pub length: Duration,
     /// Its kind.
     pub nemesis: &'static Nemesis,
@@ -77,20 +77,25 @@ pub async fn run(round: &Round, steps: Vec<Step>) -> Result<()> {
         if round.is_over() {
             break;
         }
+        let network = if step.nemesis.layer == Layer::Network { Some(round.network.lock().await) } else { None };
         let name = step.nemesis.name;
         let impact = step.fault.prepare(round).await;
         let affected = impact.affected(round.cluster.masters());
         let number = round.faults.begin(name, impact, round.recorder.now());
         step.fault.begin(round).await.with_context(|| format!("nemesis {name} begins"))?;
-        round.pause(step.length).await;
+        tokio::join!(round.pause(step.length), round.expect_service());
         step.fault.end(round).await.with_context(|| format!("nemesis {name} ends"))?;
         round.faults.end(number, round.recorder.now());
-        let recovered = affected.iter().map(|index| round.cluster.wait_ready(*index, round.limit(RECOVERY_LIMIT)));
-        if futures::future::join_all(recovered).await.iter().all(Result::is_ok)
-            && step.fault.recovered(round, round.limit(RECOVERY_LIMIT)).await
-        {
-            round.faults.recover(number, round.recorder.now());
-        }
+        drop(network);
+
+        let recovery = async {
+            let limit = round.limit(RECOVERY_LIMIT);
+            let ready = futures::future::join_all(affected.iter().map(|index| round.cluster.wait_ready(*index, limit)));
+            if ready.await.iter().all(Result::is_ok) && step.fault.recovered(round, limit).await {
+                round.faults.recover(number, round.recorder.now());
+            }
+        };
+        tokio::join!(recovery, round.expect_service());
     }
     Ok(())
 }

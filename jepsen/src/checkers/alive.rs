@@ -18,10 +18,6 @@ fn check(record: &RoundRecord) -> CheckResult {
         })
     };
     for (at, master, how) in record.exits.iter().filter(|(at, master, _)| !excused(*at, *master)) {
-        // A leader exits when its disk seems to hang, and on an overloaded machine every disk does.
-        if record.ignores_speed && how.contains("has not finished a write") {
-            continue;
-        }
         result.add(format!("m{} exited by itself at {:.3} s: {how}", master + 1, at.as_secs_f64()), Vec::new());
     }
     for why in &record.unrecovered {

@@ -1,4 +1,6 @@
-//! Availability: in the majority no request fails or waits for longer than a second.
+//! Availability: in a majority that has come to serve, no request fails or waits for longer than a second.
+//!
+//! `round/service.rs` checks that each majority comes to serve, also where speed is ignored.
 
 use std::time::Duration;
 
@@ -77,7 +79,11 @@ fn check(record: &RoundRecord) -> CheckResult {
 
 /// The times in which each master belonged to every majority, without interruption.
 fn windows(record: &RoundRecord) -> Vec<Window> {
-    let spans = spans(&record.faults, record.masters, record.length);
+    let mut faults = record.faults.clone();
+    for fault in &mut faults {
+        fault.impact.slows |= fault.impact.delays;
+    }
+    let spans = spans(&faults, record.masters, record.length);
     let mut windows: Vec<Window> = Vec::new();
     for master in 0..record.masters {
         let mut open: Option<Window> = None;

@@ -1,4 +1,4 @@
-//! Expectations: what a nemesis checks while its fault lasts.
+//! Expectations: what is checked while a fault lasts.
 
 use crate::common::checker::{CheckResult, Checker};
 use crate::common::history::End;
@@ -7,7 +7,7 @@ use crate::common::record::RoundRecord;
 /// The checker.
 pub static CHECKER: Checker = Checker {
     name: "expectations",
-    text: "empty masters found no second cluster, and a bare majority serves after a replacement",
+    text: "every connected majority comes to serve, and empty masters start no second cluster",
     check,
 };
 
@@ -17,7 +17,7 @@ fn check(record: &RoundRecord) -> CheckResult {
         if let End::Fail(why) = &op.end {
             result.add(format!("{}, at {:.3} s: {why}", op.f, op.invoked.as_secs_f64()), Vec::new());
         }
-        result.checked = format!("{} faults", before + 1);
+        result.checked = format!("{} checks", before + 1);
     }
     result
 }

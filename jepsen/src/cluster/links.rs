@@ -27,12 +27,22 @@ pub struct Links {
     masters: usize,
     usual: Link,
     links: Mutex<Vec<Link>>,
+    /// The masters whose machines are off: no packet of another master reaches them, so they refuse nothing.
+    pub off: Mutex<BTreeSet<usize>>,
+    /// The masters whose firewalls drop what arrives at their ports. Their own connections work.
+    pub closed: Mutex<BTreeSet<usize>>,
 }
 
 impl Links {
     /// Links that all have the usual conditions.
     pub(super) fn new(masters: usize, usual: Link) -> Self {
-        Self { masters, usual, links: Mutex::new(vec![usual; masters * masters]) }
+        Self {
+            masters,
+            usual,
+            links: Mutex::new(vec![usual; masters * masters]),
+            off: Mutex::default(),
+            closed: Mutex::default(),
+        }
     }
 
     /// Cuts these links, from → to, and restores all others.
@@ -54,11 +64,13 @@ impl Links {
         self.set_all(self.usual);
     }
 
-    /// The conditions of a link now.
-    pub(super) fn get(&self, from: usize, to: usize) -> Link {
+    /// The conditions of a link now, for a packet to a port that a master listens on, or to another.
+    pub(super) fn get(&self, from: usize, to: usize, is_to_listener: bool) -> Link {
         if from >= self.masters || to >= self.masters {
             return Link::default();
         }
-        self.links.lock()[from * self.masters + to]
+        let mut link = self.links.lock()[from * self.masters + to];
+        link.cut |= self.off.lock().contains(&to) || (is_to_listener && self.closed.lock().contains(&to));
+        link
     }
 }

@@ -16,6 +16,17 @@ pub struct Span {
     pub core: BTreeSet<usize>,
 }
 
+/// The masters that run with their data and are connected at present, if they are a majority. They may not serve yet.
+pub fn connected_majority(faults: &[InjectedFault], masters: usize) -> BTreeSet<usize> {
+    let lasts = |fault: &&InjectedFault| {
+        let Impact { needs_repair, slows, may_exit, .. } = &fault.impact;
+        let over = if *needs_repair || *slows || !may_exit.is_empty() { fault.recovered } else { fault.ended };
+        over.is_none()
+    };
+    let active: Vec<&Impact> = faults.iter().filter(lasts).map(|fault| &fault.impact).collect();
+    core(&active, masters)
+}
+
 /// Cuts `0..length` into spans. A fault counts until the masters that it affected serve again.
 pub fn spans(faults: &[InjectedFault], masters: usize, length: Duration) -> Vec<Span> {
     let over = |fault: &InjectedFault| fault.recovered.unwrap_or(length).min(length);
@@ -102,6 +113,21 @@ mod tests {
         check(5, &[4], &[(0, 3), (0, 4), (1, 3), (1, 4)], &[2]);
         // A minority that restarts changes nothing for the others.
         check(5, &[4], &[(0, 3), (0, 4), (1, 3), (1, 4), (2, 3), (2, 4)], &[0, 1, 2]);
+    }
+
+    #[test]
+    fn a_started_master_counts_before_it_serves() {
+        let fault = |master: usize, has_ended: bool, needs_repair: bool| InjectedFault {
+            nemesis: "kill",
+            impact: Impact { needs_repair, ..Impact::down(String::new(), [master].into()) },
+            begun: Duration::ZERO,
+            ended: has_ended.then_some(Duration::ZERO),
+            recovered: None,
+        };
+        let beside_one_off = |second| connected_majority(&[fault(0, false, false), second], 3);
+        assert_eq!(beside_one_off(fault(1, false, false)), [].into());
+        assert_eq!(beside_one_off(fault(1, true, false)), [1, 2].into());
+        assert_eq!(beside_one_off(fault(1, true, true)), [].into());
     }
 
     #[test]

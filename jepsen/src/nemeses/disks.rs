@@ -155,6 +155,7 @@ impl Fault for FaultyDisks {
                 impact.slows = leader.is_ok_and(|leader| self.masters.contains(&leader))
                     || self.masters.len() * 2 > round.cluster.masters();
             }
+            impact.needs_repair = matches!(self.kind, DiskFault::NearlyFull);
             // A master exits rather than go on with a disk that does not work.
             if !matches!(self.kind, DiskFault::Power { .. } | DiskFault::NearlyFull) {
                 impact.may_exit = self.masters.clone();

@@ -1,6 +1,5 @@
 //! A further master joins by `trireme cluster add`, catches up and serves, and is removed by `trireme cluster remove`.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -64,7 +63,6 @@ pub(super) async fn join(round: &Round) -> Result<Value> {
 
 async fn remove(round: &Round) -> Result<Value> {
     let further = round.cluster.further_master();
-    round.has_removed.store(true, Ordering::Relaxed);
     let removed = round.cluster.run_command(&["remove", &cluster::name(further)], round.limit(COMMAND_LIMIT)).await?;
     if round.cluster.wait_exited(further, round.limit(EXIT_LIMIT)).await {
         return Ok(removed);

@@ -2,6 +2,7 @@
 
 mod backup;
 mod clocks;
+mod closed_ports;
 mod compaction;
 mod data_loss;
 mod demote;
@@ -9,6 +10,7 @@ mod disks;
 mod install;
 mod join;
 mod kill;
+mod machines_off;
 pub mod nemesis;
 mod packets;
 mod partitions;
@@ -25,6 +27,7 @@ use nemesis::Nemesis;
 /// One row each.
 pub static ALL: &[&Nemesis] = &[
     &kill::NEMESIS,
+    &machines_off::NEMESIS,
     &pause::NEMESIS,
     &pause::FOLLOWERS,
     &install::NEMESIS,
@@ -43,6 +46,7 @@ pub static ALL: &[&Nemesis] = &[
     &partitions::ONE_WAY,
     &partitions::LEADER_ALONE,
     &partitions::FLAPPING,
+    &closed_ports::NEMESIS,
     &packets::LATENCY,
     &packets::REORDERING,
     &packets::LOSS,

@@ -114,7 +114,8 @@ impl Fault for Partition {
         async {
             let leader = round.cluster.leader(Duration::from_millis(500)).await.unwrap_or(self.order[0]);
             self.cut = self.links(leader);
-            Impact { text: self.text(leader), cut: self.cut.clone(), ..Impact::default() }
+            let delays = matches!(self.shape, Shape::Flapping);
+            Impact { text: self.text(leader), cut: self.cut.clone(), delays, ..Impact::default() }
         }
         .boxed()
     }

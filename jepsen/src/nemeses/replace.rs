@@ -1,7 +1,6 @@
 //! A master misses the replacement of another, and is needed for a majority when it returns. That majority must serve while the
 //! rest stay down, although by the membership on the returning master's disk it is none.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -15,7 +14,7 @@ use crate::cluster;
 use crate::common::faults::Impact;
 use crate::round::Round;
 
-/// A start, ten seconds of waiting for silent voters, and an election, each beside a network fault.
+/// A start, a second of waiting for silent voters, and an election, each beside a network fault.
 const MAJORITY_LIMIT: Duration = Duration::from_secs(40);
 /// After 30 s the leader would give the vote of the absent master to a learner.
 const REPLACEMENT_LIMIT: Duration = Duration::from_secs(25);
@@ -45,30 +44,18 @@ impl Replace {
     async fn replace(&self, round: &Round) -> Result<()> {
         let cluster = &round.cluster;
         ensure!(cluster.wait_all_voters(COMMAND_LIMIT).await, "not all masters vote");
-        // A master takes no revoked certificate's word that its name has joined again, so it must have seen that.
-        if round.has_removed.load(Ordering::Relaxed) {
-            join::join(round).await?;
-            catch_up(round, self.absent).await?;
-            cluster.kill(self.absent)?;
-        } else {
-            cluster.kill(self.absent)?;
-            join::join(round).await?;
-        }
+        cluster.kill(self.absent)?;
+        join::join(round).await?;
         cluster.run_command(&["demote", &cluster::name(self.replaced)], COMMAND_LIMIT).await?;
         let voters = (0..=cluster.masters()).filter(|index| ![self.absent, self.replaced].contains(index));
         for index in voters {
             ensure!(cluster.wait_voter(index, COMMAND_LIMIT).await, "{} does not vote", cluster::name(index));
-            catch_up(round, index).await?;
+            // After a linearizable read it has the end of the change.
+            let client = cluster.client(index).await?;
+            tokio::time::timeout(COMMAND_LIMIT, client.get("/api/v1/namespaces/default")).await??.success()?;
         }
         Ok(())
     }
-}
-
-/// After a linearizable read a master has all committed entries.
-async fn catch_up(round: &Round, index: usize) -> Result<()> {
-    let client = round.cluster.client(index).await?;
-    tokio::time::timeout(COMMAND_LIMIT, client.get("/api/v1/namespaces/default")).await??.success()?;
-    Ok(())
 }
 
 impl Fault for Replace {

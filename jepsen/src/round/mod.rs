@@ -2,9 +2,9 @@
 
 pub mod etcd;
 pub mod kubernetes;
+pub mod service;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -40,8 +40,10 @@ pub struct Round {
     pub timeline: Timeline,
     /// Masters that exited by themselves: when, which, how.
     pub exits: Mutex<Vec<(Duration, usize, String)>>,
-    /// Whether the further master may have been removed, which revokes its name.
-    pub has_removed: AtomicBool,
+    /// Held during each fault of the network, and while a restored disk needs its witnesses.
+    pub network: tokio::sync::Mutex<()>,
+    /// What each majority must serve; `None` where a user's command is the judge.
+    pub probe: Option<service::Probe>,
     /// Records when this machine did not run the test.
     pub stalls: Arc<StallRecorder>,
     /// The revision at which the workloads' namespace was created.

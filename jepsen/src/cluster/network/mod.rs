@@ -22,6 +22,8 @@ use relay::Relay;
 
 /// The last byte of the clients' address: those of masters are lower.
 const CLIENTS: u8 = 100;
+const API_PORT: u16 = 6443;
+const PEER_PORT: u16 = 2380;
 
 /// The address of master `index`.
 fn address(index: usize) -> [u8; 4] {
@@ -76,11 +78,11 @@ impl Network {
 
 impl Site for Network {
     fn api(&self, index: usize) -> SocketAddr {
-        (address(index), 6443).into()
+        (address(index), API_PORT).into()
     }
 
     fn peer(&self, index: usize) -> SocketAddr {
-        (address(index), 2380).into()
+        (address(index), PEER_PORT).into()
     }
 
     fn etcd(&self, index: usize) -> SocketAddr {

@@ -14,6 +14,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
+use super::{API_PORT, PEER_PORT};
 use crate::cluster::links::Links;
 use crate::common::random::seeded;
 
@@ -115,7 +116,10 @@ impl Switch {
             return;
         }
         let Some(to) = self.ends.iter().position(|(address, _)| address[..] == packet[16..20]) else { return };
-        let link = self.links.get(from, to);
+        // TCP's destination port is the second field after the IP header.
+        let port = packet.get(usize::from(packet[0] & 0xf) * 4 + 2..).and_then(<[u8]>::first_chunk);
+        let is_to_listener = port.is_some_and(|port| [API_PORT, PEER_PORT].contains(&u16::from_be_bytes(*port)));
+        let link = self.links.get(from, to, is_to_listener);
         if link.cut || self.random.random_ratio(link.lost_permille.min(1000), 1000) {
             return;
         }

@@ -1,6 +1,6 @@
 //! The disks of a minority are emptied, partly deleted or restored from old copies, during a power cut or a membership change.
 //!
-//! A restored disk is found out only by a master that has kept running, so it never meets a power cut.
+//! A restored disk is found out only by a master that has kept running and is reachable, so it meets no power cut or network fault.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -156,22 +156,27 @@ impl Fault for DiskLoss {
 
     fn end<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Result<()>> {
         async {
-            if self.circumstance != Circumstance::Join {
-                return self.lose_data(round);
+            let is_restored = self.losses.iter().any(|(_, loss)| matches!(loss, Loss::Restored));
+            let no_network_fault = if is_restored { Some(round.network.lock().await) } else { None };
+            if self.circumstance == Circumstance::Join {
+                let losing = async {
+                    let delay = Duration::from_millis(self.random.random_range(0..JOIN_MS));
+                    round.pause(delay).await;
+                    self.lose_data(round)
+                };
+                // The loss may make the join fail.
+                let (_, lost) = tokio::join!(join::join(round), losing);
+                lost?;
+            } else {
+                self.lose_data(round)?;
             }
-            let losing = async {
-                let delay = Duration::from_millis(self.random.random_range(0..JOIN_MS));
-                round.pause(delay).await;
-                self.lose_data(round)
-            };
-            // The loss may make the join fail.
-            let (_, lost) = tokio::join!(join::join(round), losing);
-            lost?;
+
             for (index, _) in &self.losses {
                 // The checks at the end of the round report a master that stays away.
                 let _ = round.cluster.wait_ready(*index, cluster::SERVING_LIMIT).await;
             }
-            join::dismiss(round).await
+            drop(no_network_fault);
+            if self.circumstance == Circumstance::Join { join::dismiss(round).await } else { Ok(()) }
         }
         .boxed()
     }

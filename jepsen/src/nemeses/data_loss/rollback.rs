@@ -1,6 +1,6 @@
 //! A disk that is restored to an earlier state, as from a snapshot of a virtual machine or volume: the master has lost
 //! votes that it granted and entries that it acknowledged. It must not vote under its old id; it rejoins under a new
-//! one.
+//! one. That takes a witness that it reaches at its start, so the network has no fault then.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,6 +11,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use super::directory::{copy, replace};
+use crate::cluster::SERVING_LIMIT;
 use crate::common::faults::Impact;
 use crate::nemeses::nemesis::{Fault, Layer, Nemesis, Requirement};
 use crate::nemeses::target::{Target, names};
@@ -66,11 +67,15 @@ impl Fault for Rollback {
 
     fn end<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Result<()>> {
         async {
-            self.masters.iter().try_for_each(|index| {
+            let _no_network_fault = round.network.lock().await;
+            for index in &self.masters {
                 round.cluster.kill(*index)?;
                 restore(&round.cluster.data(*index))?;
-                round.cluster.launch(*index)
-            })
+                round.cluster.launch(*index)?;
+                // The checks at the end of the round report a master that stays away.
+                let _ = round.cluster.wait_ready(*index, round.limit(SERVING_LIMIT)).await;
+            }
+            Ok(())
         }
         .boxed()
     }

@@ -32,7 +32,10 @@ impl Fault for Wipe {
     fn prepare<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Impact> {
         async {
             self.masters = self.target.resolve_if_all_vote(round).await;
-            Impact::down(format!("wipe {}", names(&self.masters)), self.masters.clone())
+            Impact {
+                needs_repair: true,
+                ..Impact::down(format!("wipe {}", names(&self.masters)), self.masters.clone())
+            }
         }
         .boxed()
     }
