@@ -6,6 +6,8 @@ use std::collections::VecDeque;
 const BYTES_MAX: usize = 32 << 20;
 /// The events of one request to the webhook, as in kube-apiserver.
 const BATCH_MAX: usize = 400;
+/// A batch ends once it has this size. Sending copies it several times, while the buffer fills again.
+const BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Default)]
 pub(crate) struct AuditBuffer {
@@ -32,8 +34,29 @@ impl AuditBuffer {
     /// Takes the oldest events out, unless none waits.
     pub(super) fn batch(&self) -> Option<Vec<String>> {
         let Waiting { events, bytes } = &mut *self.waiting.lock();
-        let batch: Vec<String> = events.drain(..events.len().min(BATCH_MAX)).collect();
-        *bytes -= batch.iter().map(String::len).sum::<usize>();
+        let mut batch = Vec::new();
+        let before = *bytes;
+        while batch.len() < BATCH_MAX
+            && before - *bytes < BATCH_BYTES
+            && let Some(event) = events.pop_front()
+        {
+            *bytes -= event.len();
+            batch.push(event);
+        }
         Some(batch).filter(|batch| !batch.is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_is_bounded_by_events_and_bytes() {
+        for (events, bytes, expected) in [(500, 10, [400, 100]), (6, 300_000, [4, 2]), (2, 3 << 20, [1, 1])] {
+            let buffer = AuditBuffer::default();
+            (0..events).for_each(|_| assert!(buffer.push("x".repeat(bytes)).is_some()));
+            assert_eq!(std::iter::from_fn(|| Some(buffer.batch()?.len())).collect::<Vec<_>>(), expected);
+        }
     }
 }
