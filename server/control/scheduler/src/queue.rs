@@ -24,6 +24,8 @@ pub struct QueuedPod {
     pub reported: Option<(u64, i64)>,
     pub failures: u32,
     retry_at_us: i64,
+    /// The queue's [`Queue::turn`] when the pod came or last failed.
+    turn: u64,
     state: State,
 }
 
@@ -69,7 +71,9 @@ pub struct PodQueueDepths {
 pub struct Queue {
     backoff_s: (i64, i64),
     pods: HashMap<PodKey, QueuedPod>,
-    active: BTreeSet<(plugins::priority_sort::SortKey, PodKey)>,
+    /// Counts the failures of all pods. A pod that fails goes behind its equals, so that a backlog cannot starve later pods.
+    turn: u64,
+    active: BTreeSet<(plugins::priority_sort::QueueKey, PodKey)>,
     timers: BTreeSet<(i64, PodKey)>,
     unschedulable: MultiMap<(ClassId, PluginSet), PodKey>,
     by_group: MultiMap<String, PodKey>,
@@ -94,16 +98,17 @@ impl Queue {
                 reported: None,
                 failures: 0,
                 retry_at_us: 0,
+                turn: self.turn,
                 state: State::Active,
             },
         };
-        self.index(&queued.pod, queued.state, true);
+        self.index(&queued.pod, queued.turn, queued.state, true);
         self.pods.insert(queued.pod.key.clone(), queued);
     }
 
     pub fn take(&mut self, key: &PodKey) -> Option<QueuedPod> {
         let queued = self.pods.remove(key)?;
-        self.index(&queued.pod, queued.state, false);
+        self.index(&queued.pod, queued.turn, queued.state, false);
         Some(queued)
     }
 
@@ -141,7 +146,10 @@ impl Queue {
     /// Counts a failure. The pod waits for a hint of the rejecting plugins; without any, for its backoff.
     pub fn fail(&mut self, pod: &Pod, rejecting: Option<PluginSet>, now_us: i64) {
         let (first_s, longest_s) = self.backoff_s;
+        self.turn += 1;
+        let turn = self.turn;
         self.transition(&pod.key, |queued| {
+            queued.turn = turn;
             let pause_s = first_s.saturating_mul(2_i64.saturating_pow(queued.failures)).min(longest_s);
             let until_us = now_us.saturating_add(pause_s.saturating_mul(SECOND_US));
             queued.retry_at_us = if queued.failures < PROMPT_RETRIES { now_us } else { until_us };
@@ -185,14 +193,16 @@ impl Queue {
 
     fn transition(&mut self, key: &PodKey, next: impl FnOnce(&mut QueuedPod) -> State) {
         let Some(queued) = self.pods.get_mut(key) else { return };
-        let (pod, before, after) = (queued.pod.clone(), queued.state, next(queued));
-        queued.state = after;
-        self.index(&pod, before, false);
-        self.index(&pod, after, true);
+        let pod = queued.pod.clone();
+        let QueuedPod { turn: old_turn, state: old_state, .. } = *queued;
+        queued.state = next(queued);
+        let QueuedPod { turn, state, .. } = *queued;
+        self.index(&pod, old_turn, old_state, false);
+        self.index(&pod, turn, state, true);
     }
 
     /// Adds a pod to the indexes of a state, or removes it.
-    fn index(&mut self, pod: &Pod, state: State, is_present: bool) {
+    fn index(&mut self, pod: &Pod, turn: u64, state: State, is_present: bool) {
         fn set<T: Ord>(set: &mut BTreeSet<T>, item: T, is_present: bool) {
             let changed = if is_present { set.insert(item) } else { set.remove(&item) };
             assert!(changed, "the queue's indexes disagree with a pod's state");
@@ -204,7 +214,7 @@ impl Queue {
         let depth = match state {
             State::InFlight => &mut self.depths.in_flight,
             State::Active => {
-                set(&mut self.active, (plugins::priority_sort::sort_key(pod), key()), is_present);
+                set(&mut self.active, (plugins::priority_sort::queue_key(pod, turn), key()), is_present);
                 &mut self.depths.active
             }
             State::Backoff { until_us } => {

@@ -19,3 +19,11 @@ pub type SortKey = (Reverse<i64>, raft_state::Revision);
 pub fn sort_key(pod: &Pod) -> SortKey {
     (Reverse(pod.class.priority), pod.created)
 }
+
+/// The lower is scheduled first.
+pub type QueueKey = (Reverse<i64>, u64, raft_state::Revision);
+
+/// By priority, then by the last entry into the queue, as in kube-scheduler, then by age.
+pub fn queue_key(pod: &Pod, turn: u64) -> QueueKey {
+    (Reverse(pod.class.priority), turn, pod.created)
+}

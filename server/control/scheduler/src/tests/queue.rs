@@ -19,6 +19,21 @@ fn pods_go_by_priority_then_by_age() {
 }
 
 #[test]
+fn a_pod_that_failed_goes_behind_those_that_wait() {
+    let mut world = World::new();
+    world.pod("old", &cpu(1, 0));
+    let binding = world.decide().bindings.remove(0);
+    world.pod("waiting", &cpu(1, 0));
+    world.finish(Outcome::Failed(binding.pod, "refused".to_owned()));
+    world.pod("later", &cpu(1, 0));
+    world.now_s += 1;
+    assert_eq!(
+        world.decide().bindings.iter().map(|one| &*one.pod.name).collect::<Vec<_>>(),
+        ["waiting", "old", "later"]
+    );
+}
+
+#[test]
 fn a_gated_pod_waits_in_silence() {
     let mut world = World::new();
     assert_eq!(world.schedule("a", &json!({"schedulingGates": [{"name": "g"}], "nodeSelector": {"zone": "b"}})), "");
