@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::facts::{Ballot, Position};
-use crate::machine::PATIENCE;
+use crate::ids::{Birth, MemberId};
 
 /// What a process does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,11 +11,13 @@ pub enum Decision<A> {
     /// It does not know yet, and keeps asking.
     Wait(Wait<A>),
     /// It discards all replies, also those under way, and asks whether the other founders still have these ids and births.
-    AskAgain(Vec<(u64, u64)>),
+    AskAgain(Vec<(MemberId, Birth)>),
     /// It founds a cluster with the other founders, which have these ids and births.
-    Found(Vec<(u64, u64)>),
+    Found(Vec<(MemberId, Birth)>),
     /// It starts Raft under this id, without taking part yet.
-    Resume(u64),
+    Resume(MemberId),
+    /// It takes part under this new id, which has no past to check.
+    Begin(MemberId),
     /// It asks the members at these addresses for a new id. Its old data stays in place until it has one.
     Join(Vec<A>),
     /// It raises its vote to at least this ballot. Then it may vote, campaign, acknowledge entries and confirm reads.
@@ -37,6 +39,10 @@ pub enum Loss {
     Damage(String),
     /// It has an id and no log.
     LogDeleted,
+    /// It is empty, and its cluster is known to exist.
+    Emptied,
+    /// It has entries from before this member got its id.
+    ForeignLog,
     /// Its log ends before the position in the member list.
     BehindList,
     /// Its log ends before the position that a peer remembers.
@@ -49,7 +55,7 @@ pub enum Loss {
     /// It has forgotten that it campaigned in this term.
     Campaign(u64),
     /// It has forgotten that it added the member with this id.
-    Member(u64),
+    Member(MemberId),
 }
 
 /// What a process waits for.
@@ -73,6 +79,11 @@ impl fmt::Display for Loss {
         match self {
             Self::Damage(why) => f.write_str(why),
             Self::LogDeleted => f.write_str("its data directory has a member id, but the log is gone"),
+            Self::Emptied => f.write_str(
+                "its data directory is empty, but its member list shows that it had a cluster (mount the disk with the data; or to \
+                 start an empty cluster on purpose, delete the file NAME.members in its --tls-dir)",
+            ),
+            Self::ForeignLog => f.write_str("it has joined with a new id, and its data directory has another member's data"),
             Self::BehindList => write!(
                 f,
                 "{WENT_BACK}: its member list records a later membership than its log (if you have put back the data directories \
@@ -109,12 +120,9 @@ impl<A: fmt::Display> fmt::Display for Wait<A> {
             Self::Callers => f.write_str("waiting a moment for a call from an existing cluster"),
             Self::Contact(members) if members.is_empty() => f.write_str("waiting for a call from the leader"),
             Self::Contact(members) => write!(f, "waiting for any of the masters at {}. Start them", list(members)),
-            Self::Witnesses(silent) => write!(
-                f,
-                "waiting up to {PATIENCE:?} for {} to confirm that this member's disk is current. Until then it neither votes nor \
-                 stores entries. No action is needed",
-                list(silent)
-            ),
+            Self::Witnesses(silent) => {
+                write!(f, "waiting a moment for {} to confirm that this member's disk is current", list(silent))
+            }
         }
     }
 }

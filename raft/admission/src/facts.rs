@@ -1,12 +1,26 @@
 //! The inputs of admission: a member's settings, its disk, and the replies of its peers.
 
+use crate::ids::{Birth, MemberId};
+
 /// A term and a candidate. Raft's votes and leaders are ordered by it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ballot {
     /// The term.
     pub term: u64,
-    /// The candidate's member id.
-    pub candidate: u64,
+    /// The candidate; `None` before the first vote.
+    pub candidate: Option<MemberId>,
+}
+
+impl Ballot {
+    /// The ballot with these stored numbers.
+    pub fn new(term: u64, candidate: u64) -> Self {
+        Self { term, candidate: MemberId::new(candidate) }
+    }
+
+    /// The candidate as it is stored and sent.
+    pub fn candidate_number(self) -> u64 {
+        self.candidate.map_or(0, MemberId::get)
+    }
 }
 
 /// The end of a log, ordered as Raft orders the logs of candidates.
@@ -29,22 +43,26 @@ impl Position {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Settings<A> {
     /// Its id, if it is configured as a founder.
-    pub founder: Option<u64>,
+    pub founder: Option<MemberId>,
+    /// Its id, if it has joined through a cluster's API. It counts only for a directory that has none.
+    pub granted: Option<MemberId>,
     /// The ids and addresses of the other founders.
-    pub founders: Vec<(u64, A)>,
+    pub founders: Vec<(MemberId, A)>,
     /// Other configured addresses.
     pub peers: Vec<A>,
     /// The addresses in its member list.
     pub listed: Vec<A>,
+    /// Whether its cluster is known to exist, so that an empty directory is an accident and no request for a new one.
+    pub forbids_founding: bool,
 }
 
 /// The data directory, as a starting process finds it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Disk {
-    /// The member id in `identity`; 0 without one.
-    pub id: u64,
-    /// The random number that the directory drew at its first use.
-    pub birth: u64,
+    /// The member id in `identity`.
+    pub id: Option<MemberId>,
+    /// Its birth. Only a directory with entries can lack one.
+    pub birth: Option<Birth>,
     /// Whether the log has a vote. A blank vote is stored before the id is, so that a deleted log differs from a new one.
     pub has_vote: bool,
     /// The end of its log, or of its state if that is ahead.
@@ -63,11 +81,13 @@ pub struct Log<A> {
     /// The end of the log.
     pub last: Position,
     /// The other members that vote, or that may be promoted by themselves, in the latest membership.
-    pub masters: Vec<(u64, A)>,
+    pub masters: Vec<(MemberId, A)>,
     /// Whether this member is a quorum by itself.
     pub is_only_voter: bool,
-    /// The highest member id that its cluster has issued; `None` unless it is ready.
-    pub last_id: Option<u64>,
+    /// Whether this member serves, and so has applied what its cluster has committed.
+    pub is_ready: bool,
+    /// The highest member id that it knows to be issued.
+    pub last_id: Option<MemberId>,
     /// The id of its cluster's lineage, if it has applied one.
     pub lineage: Option<u64>,
 }
@@ -78,7 +98,7 @@ pub enum Reply<A> {
     /// No process of this cluster listens there.
     Absent,
     /// The peer has never had a log in its data directory, which has this birth.
-    Empty(u64),
+    Empty(Birth),
     /// The peer had a log, and has lost it.
     Lost,
     /// The peer is a member.
@@ -88,8 +108,8 @@ pub enum Reply<A> {
 /// What a member says of itself, and of the process that asks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Testimony<A> {
-    /// Its member id.
-    pub id: u64,
+    /// Its member id. The first releases do not say.
+    pub id: Option<MemberId>,
     /// Whether it knows of a committed membership.
     pub is_formed: bool,
     /// Its vote.
@@ -97,21 +117,19 @@ pub struct Testimony<A> {
     /// The end of its log.
     pub last: Position,
     /// As [`Log::masters`], without the asker.
-    pub masters: Vec<(u64, A)>,
+    pub masters: Vec<(MemberId, A)>,
     /// As [`Log::lineage`].
     pub lineage: Option<u64>,
-    /// Whether it leads, and a quorum without the asker has confirmed that.
-    pub leads: bool,
-    /// The birth with which the asker's id is a founder; 0 if it is none.
-    pub your_birth: u64,
+    /// The birth with which the asker's id is a founder, if it is one.
+    pub your_birth: Option<Birth>,
     /// A committed position that the asker had stored.
     pub you_stored: Position,
     /// Whether the asker's id was removed.
     pub you_were_removed: bool,
 }
 
-/// Whether two members can belong to one cluster, given the birth that each has recorded for the same founder; 0 if it has none.
+/// Whether two members can belong to one cluster, given the birth that each has recorded for the same founder.
 /// Clusters that were founded with the same settings have the same cluster id and member ids, and differ only in this.
-pub fn is_same_founding(ours: u64, theirs: u64) -> bool {
-    ours == 0 || theirs == 0 || ours == theirs
+pub fn is_same_founding(ours: Option<Birth>, theirs: Option<Birth>) -> bool {
+    ours.is_none() || theirs.is_none() || ours == theirs
 }

@@ -11,6 +11,7 @@
 pub mod conversion;
 mod decision;
 mod facts;
+mod ids;
 mod machine;
 mod readiness;
 mod rules;
@@ -19,6 +20,7 @@ mod tests;
 
 pub use decision::{Decision, Loss, Wait};
 pub use facts::{Ballot, Disk, Log, Position, Reply, Settings, Testimony, is_same_founding};
-pub use machine::{Admission, PATIENCE, Stage};
+pub use ids::{Birth, MemberId};
+pub use machine::{Admission, Stage};
 pub use readiness::Readiness;
 pub use rules::Rule;

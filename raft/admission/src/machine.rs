@@ -1,15 +1,11 @@
 //! The state of one process's admission, and the events that change it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use crate::decision::{Decision, Loss};
 use crate::facts::{Disk, Log, Position, Reply, Settings, Testimony};
+use crate::ids::{Birth, MemberId};
 use crate::rules::Rule;
-
-/// A witness that stays silent for this long counts as lost: a cluster must survive that, and a lost machine looks like a silent
-/// one. It covers the longest supported round trip with several lost packets.
-pub const PATIENCE: Duration = Duration::from_secs(10);
 
 /// How far a process has come.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -31,8 +27,8 @@ pub enum Stage {
 pub struct Admission<A> {
     pub(crate) settings: Settings<A>,
     pub(crate) stage: Stage,
-    pub(crate) id: u64,
-    pub(crate) birth: u64,
+    pub(crate) id: Option<MemberId>,
+    pub(crate) birth: Option<Birth>,
     pub(crate) replies: BTreeMap<A, Reply<A>>,
     /// Members that have called, and that this one does not know.
     pub(crate) callers: BTreeSet<A>,
@@ -41,16 +37,20 @@ pub struct Admission<A> {
     /// What a leader said that this member had stored.
     pub(crate) stored: Position,
     /// The other founders' births in the previous round of questions.
-    pub(crate) births: Vec<(u64, u64)>,
+    pub(crate) births: Vec<(MemberId, Birth)>,
     /// Whether the timer of this stage has run out.
     pub(crate) is_overdue: bool,
 }
 
 impl<A: Clone + Default + Ord> Admission<A> {
     /// The admission of a process that has opened its data directory.
-    pub fn new(settings: Settings<A>, disk: Disk) -> Self {
+    pub fn new(mut settings: Settings<A>, disk: Disk) -> Self {
+        assert!(settings.founder.is_none() || settings.granted.is_none(), "a founder does not join through the API");
+        if disk.id.is_some() {
+            settings.granted = None;
+        }
         Self {
-            id: if disk.id == 0 { settings.founder.unwrap_or(0) } else { disk.id },
+            id: disk.id.or(settings.founder),
             birth: disk.birth,
             settings,
             stage: Stage::Opened(disk),
@@ -68,8 +68,8 @@ impl<A: Clone + Default + Ord> Admission<A> {
         &self.stage
     }
 
-    /// The id under which it asks; 0 if it has none.
-    pub fn id(&self) -> u64 {
+    /// The id under which it asks.
+    pub fn id(&self) -> Option<MemberId> {
         self.id
     }
 
@@ -77,8 +77,8 @@ impl<A: Clone + Default + Ord> Admission<A> {
     pub fn reply(&self) -> Option<Reply<A>> {
         match &self.stage {
             Stage::Opened(_) => match self.decide(&Log::default()).1 {
-                Decision::Fence(_) | Decision::Resume(_) => None,
-                _ => Some(Reply::Empty(self.birth)),
+                Decision::Fence(_) | Decision::Resume(_) | Decision::Begin(_) => None,
+                _ => self.birth.map(Reply::Empty),
             },
             Stage::Fenced(_) => Some(Reply::Lost),
             Stage::Checking | Stage::Admitted | Stage::Out => None,
@@ -87,7 +87,7 @@ impl<A: Clone + Default + Ord> Admission<A> {
 
     /// The addresses to ask.
     pub fn questions(&self, log: &Log<A>) -> BTreeSet<A> {
-        if log.last_id.is_some() {
+        if log.is_ready {
             return self.callers.clone();
         }
         self.witnesses(log).chain(self.configured()).cloned().collect()
@@ -116,8 +116,8 @@ impl<A: Clone + Default + Ord> Admission<A> {
         self.stored = self.stored.max(stored);
     }
 
-    /// Whether the timer of this stage runs: the founding delay without an id, and [`PATIENCE`] with one. Time in isolation does
-    /// not count, for then the silence is this member's own.
+    /// Whether the timer of this stage runs: the founding delay without an id, and the wait for witnesses with one. Time in
+    /// isolation does not count, for then the silence is this member's own.
     pub fn is_timer_running(&self, log: &Log<A>) -> bool {
         match self.stage {
             Stage::Opened(_) | Stage::Fenced(_) => !self.is_overdue,
@@ -143,7 +143,11 @@ impl<A: Clone + Default + Ord> Admission<A> {
     }
 
     /// Moves on by a decision. After [`Decision::Join`], that means that no id was granted.
+    ///
+    /// # Panics
+    /// If the decision is impossible at this stage.
     pub fn advance(&mut self, decision: &Decision<A>) {
+        self.assert_possible(decision);
         match decision {
             Decision::Wait(_) => {}
             // Their cluster still exists. Each is asked for an id again after its next reply.
@@ -157,6 +161,12 @@ impl<A: Clone + Default + Ord> Admission<A> {
             }
             Decision::Stay => self.callers.retain(|caller| !self.replies.contains_key(caller)),
             Decision::Resume(_) => self.enter(Stage::Checking),
+            Decision::Begin(id) => {
+                self.id = Some(*id);
+                self.settings.granted = None;
+                self.stored = Position::default();
+                self.enter(Stage::Admitted);
+            }
             Decision::Found(_) | Decision::Admit(_) => self.enter(Stage::Admitted),
             Decision::Fence(loss) => self.enter(Stage::Fenced(loss.clone())),
             Decision::Leave | Decision::GiveUp(_) => self.enter(Stage::Out),
@@ -166,11 +176,38 @@ impl<A: Clone + Default + Ord> Admission<A> {
         }
     }
 
-    /// The cluster has granted this new id. It has no past, so there is nothing to check.
-    pub fn join(&mut self, id: u64) {
-        self.id = id;
-        self.stored = Position::default();
-        self.enter(Stage::Admitted);
+    /// The invariants that no order of events may break, whatever peers say.
+    fn assert_possible(&self, decision: &Decision<A>) {
+        let is_opened = matches!(self.stage, Stage::Opened(_));
+        match decision {
+            Decision::AskAgain(_) | Decision::Found(_) => {
+                assert!(is_opened && self.settings.founder.is_some(), "only a starting founder founds a cluster");
+                assert!(!self.settings.forbids_founding, "a known cluster is not founded again");
+            }
+            Decision::Resume(id) => {
+                assert!(is_opened && self.id == Some(*id), "only a start resumes, under its own id")
+            }
+            Decision::Begin(_) | Decision::Join(_) | Decision::GiveUp(_) => {
+                assert!(self.needs_id(), "a member is fenced before it gives up its id");
+            }
+            Decision::Admit(_) => assert!(self.is_checking(), "an old id takes part only after its check"),
+            Decision::Leave => assert!(self.has_id(), "only a member is removed"),
+            Decision::Fence(_) => assert!(is_opened || self.has_id(), "a directory is fenced once"),
+            Decision::Wait(_) => assert!(self.stage != Stage::Admitted, "an admitted member waits for nobody"),
+            Decision::Stay => {}
+        }
+    }
+
+    pub(crate) fn needs_id(&self) -> bool {
+        matches!(self.stage, Stage::Opened(_) | Stage::Fenced(_))
+    }
+
+    pub(crate) fn has_id(&self) -> bool {
+        matches!(self.stage, Stage::Checking | Stage::Admitted)
+    }
+
+    pub(crate) fn is_checking(&self) -> bool {
+        self.stage == Stage::Checking
     }
 
     fn enter(&mut self, stage: Stage) {

@@ -149,6 +149,8 @@ pub struct MemberList {
     pub peers: Vec<String>,
     /// The latest result of [`Node::stored_membership`](crate::Node::stored_membership) for this data directory.
     pub stored: Position,
+    /// Whether the list shows that a cluster exists even if all founders are empty. Otherwise that asks for a new one.
+    pub forbids_founding: bool,
 }
 
 /// The certificates for the peer port, PEM.

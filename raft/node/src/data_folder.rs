@@ -88,7 +88,7 @@ pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<Op
     let config = config.clone();
     let (id, folder, keyring) = (config.id, config.data_dir.clone(), config.keyring.clone());
     let (metrics, pending_writes) = (shared.metrics.clone(), shared.pending_writes.clone());
-    let Hooks { faults, environment, exit } = shared.hooks.clone();
+    let Hooks { faults, environment, exit, .. } = shared.hooks.clone();
     let skips = faults.clone();
     let listeners = ApplyListeners {
         metrics: metrics.clone(),
@@ -156,9 +156,8 @@ fn load_identity(
         && let Some(last) = last
     {
         if config.has_joined() {
-            return Err(OpenError::Fenced(
-                "it has joined with a new id, and its data directory has another member's data".to_owned(),
-            ));
+            // The entries are another member's, and admission fences them.
+            return Ok(identity);
         }
         // A founder that was rebuilt has a later id than the configured one.
         let logged = latest_membership(log, position(machine.applied()).entries, last.index)?;

@@ -6,6 +6,8 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use raft_log::Identity;
+
 use crate::exit::Exit;
 
 /// The marker in the data folder. Its name lasts: an earlier build may have written it.
@@ -36,6 +38,18 @@ pub(crate) fn clear(folder: &Path) -> io::Result<()> {
     fs::File::open(folder)?.sync_all()
 }
 
+/// Where a rebuild keeps the data of this member id for good, if the directory exists: the first of `diverged-ID`, `diverged-ID.2`
+/// and so on that holds no complete copy yet. Blocks.
+pub(crate) fn diverged_folder(folder: &Path, member: u64) -> PathBuf {
+    let mut path = folder.join(format!("diverged-{member}"));
+    let mut number = 1;
+    while path.join("identity").exists() {
+        number += 1;
+        path.set_extension(number.to_string());
+    }
+    path
+}
+
 /// Fences this member.
 #[derive(Clone)]
 pub(crate) struct Fence {
@@ -57,6 +71,16 @@ impl Fence {
         self.exit.now(&format!("it is fenced: {why}"));
     }
 
+    /// As [`Fence::fence`], for data that differs from the others'. It may be the only sound copy, so no rebuild deletes it.
+    pub(crate) fn diverged(&self, why: &str) {
+        let member = Identity::read(&self.folder).ok().flatten().map_or(0, |identity| identity.member);
+        let kept = diverged_folder(&self.folder, member);
+        match fs::create_dir_all(&kept) {
+            Ok(()) => self.fence(&format!("{why}; a rebuild keeps its data in {} until you delete it", kept.display())),
+            Err(error) => self.exit.now(&format!("{why}, and its data cannot be set aside: {error}")),
+        }
+    }
+
     /// The disk cannot be read. Damage fences the member; an error that may be gone after a restart only ends the
     /// process.
     pub(crate) fn unreadable(&self, error: &raft_log::Error) {
@@ -71,6 +95,16 @@ impl Fence {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_second_diverged_copy_gets_its_own_directory() {
+        let folder = tempfile::tempdir().expect("a folder");
+        for expected in ["diverged-1", "diverged-1.2", "diverged-1.3"] {
+            let kept = diverged_folder(folder.path(), 1);
+            assert_eq!(kept, folder.path().join(expected));
+            fs::create_dir_all(kept.join("identity")).expect("writable");
+        }
+    }
 
     #[test]
     fn the_marker_keeps_the_first_reason_until_it_is_cleared() {

@@ -71,6 +71,8 @@ pub struct Node {
     /// Other members say that this one was removed.
     pub(crate) is_removed: Arc<AtomicBool>,
     pub(crate) admin: AdminClient,
+    /// The position of the latest membership in the log.
+    pub(crate) membership: watch::Receiver<Position>,
     /// Closes the peer port.
     pub(crate) closing: watch::Sender<bool>,
     /// Ends reads that wait.
@@ -232,15 +234,26 @@ impl Node {
         RaftStatus::of(&self.context.raft.metrics().borrow_watched())
     }
 
+    /// Whether this member has just heard a quorum, or a leader that has one. Its status shows a loss only after seconds.
+    pub fn hears_quorum(&self) -> bool {
+        let as_follower = self.context.leader_contact.last_with_quorum.lock().map(|at| at.elapsed());
+        let limit = self.context.peers.timeouts.election() * 2;
+        [self.raft_status().quorum_acked, as_follower].into_iter().flatten().any(|age| age < limit)
+    }
+
+    /// The end of this member's log.
+    pub fn log_end(&self) -> Position {
+        position(self.context.raft.data_metrics().borrow_watched().last_log)
+    }
+
     /// Waits until a membership beyond `known` is committed and on this member's disk, and returns its position. A log that ends
     /// before it has gone back in time. `None` when the member stops.
     pub fn stored_membership(&self, known: Position) -> BoxFuture<'static, Option<Position>> {
-        let mut server = self.context.raft.server_metrics();
+        let mut membership = self.membership.clone();
         let mut commits = self.context.raft.watch_commit_progress();
         let mut syncs = self.context.raft.watch_log_progress();
         Box::pin(async move {
-            let latest = server.wait_until(|now| position(*now.membership_config.log_id()) > known).await.ok()?;
-            let latest = position(*latest.membership_config.log_id());
+            let latest = *membership.wait_for(|latest| *latest > known).await.ok()?;
             let committed = commits.wait_until(|committed| !position(*committed).lacks(latest)).await.ok()?;
             syncs
                 .wait_until(|synced| synced.as_ref().is_some_and(|synced| synced.last_log_id >= committed))

@@ -118,11 +118,10 @@ impl Node {
         Self::start_with(config, Hooks::default()).await
     }
 
-    /// As [`Node::start`], with what tests replace.
+    /// As [`Node::start`], with hooks.
     ///
     /// # Errors
     /// As [`Node::start`].
-    #[doc(hidden)]
     // A future is compiled in each crate that polls it, and this one reaches all of openraft. Boxed, it is compiled here alone.
     #[inline(never)]
     pub fn start_with(config: NodeConfig, hooks: Hooks) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
@@ -290,6 +289,7 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
     let (batch, queued) = mpsc::unbounded_channel();
     let (router, proposals) = propose::router(&context, pending.clone(), batch.clone());
     let (is_stopping, is_removed) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
+    let membership = watch::Sender::default();
     let node = Arc::new_cyclic(|node: &Weak<Node>| Node {
         cluster_id: identity.cluster,
         context: context.clone(),
@@ -305,6 +305,7 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
         is_stopping: is_stopping.clone(),
         is_removed: is_removed.clone(),
         admin: members::admin(&context, removed_ids, node.clone()),
+        membership: membership.subscribe(),
         closing: port.closing,
         ending: watch::Sender::new(false),
         watches_ended: watch::Sender::new(false),
@@ -336,6 +337,7 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
         read_index: read_index.clone(),
         write_refusal: responder.write_refusal.clone(),
         status: status_sender,
+        membership,
         leader: leader_sender,
         is_stopping,
         is_removed: is_removed.clone(),

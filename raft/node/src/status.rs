@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
+use raft_admission::Position;
 use raft_state::store::{Member, StoreStatus};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -17,7 +18,7 @@ use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::metrics::increment;
 use crate::read::read_index::ReadIndexQueue;
 use crate::read::readiness::ReadinessProbe;
-use crate::types::{Fatal, RaftMetrics};
+use crate::types::{Fatal, RaftMetrics, position};
 
 /// Interval between updates while the status is changing.
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
@@ -32,6 +33,8 @@ pub(crate) struct StatusPublisher {
     pub(crate) write_refusal: Arc<CurrentRefusal>,
     pub(crate) status: watch::Sender<StoreStatus>,
     pub(crate) leader: watch::Sender<LeaderView>,
+    /// The position of the latest membership. openraft's own channel changes with every message of the leader.
+    pub(crate) membership: watch::Sender<Position>,
     /// Set before Raft is stopped on purpose.
     pub(crate) is_stopping: Arc<AtomicBool>,
     /// Other members say that this one was removed.
@@ -131,6 +134,8 @@ impl StatusPublisher {
             }
             changed
         });
+        let latest = position(*now.membership_config.log_id());
+        self.membership.send_if_modified(|old| std::mem::replace(old, latest) != latest);
         let applied = *self.context.applied.borrow();
         let removed = self.is_removed.load(Ordering::Acquire);
         let status = StoreStatus {

@@ -32,6 +32,9 @@ const BACKOFF_MAX: u32 = 8;
 /// Clients are sent elsewhere when an election is overdue by this time. Shorter gaps cost them less than moving does.
 const OVERDUE: Duration = Duration::from_secs(2);
 
+/// A starting member waits at least this long for a silent peer: a few lost packets, and less than an election of etcd.
+const WITNESS_WAIT_MIN: Duration = Duration::from_secs(1);
+
 /// The longest recent delay, fading over `MEMORY_S` seconds.
 #[derive(Default)]
 struct Peak<const MEMORY_S: u64>(Option<(Duration, Instant)>);
@@ -54,6 +57,8 @@ impl<const MEMORY_S: u64> Peak<MEMORY_S> {
 struct Measured {
     round_trip: Duration,
     longest_round_trip: Duration,
+    /// The longest TCP handshake: the only round trip that is known before there is a leader.
+    longest_dial: Duration,
     silence: Peak<SILENCE_MEMORY_S>,
     scheduling_delay: Peak<SCHEDULING_MEMORY_S>,
 }
@@ -76,6 +81,17 @@ impl Timeouts {
         let mut measured = self.measured.lock();
         measured.round_trip = quorum.min(SAMPLE_MAX);
         measured.longest_round_trip = longest.min(SAMPLE_MAX);
+    }
+
+    /// Records how long a peer's machine took to accept a connection.
+    pub(crate) fn record_dial(&self, took: Duration) {
+        let mut measured = self.measured.lock();
+        measured.longest_dial = measured.longest_dial.max(took.min(SAMPLE_MAX));
+    }
+
+    /// How long a starting member waits for silent peers. TCP, TLS and the question take three round trips, and a lost packet two.
+    pub(crate) fn witnesses(&self) -> Duration {
+        WITNESS_WAIT_MIN.max(self.measured.lock().longest_dial * 5)
     }
 
     /// Records the time between two messages of one leader. The cap keeps a failover on a bad LAN below a second.
@@ -167,6 +183,15 @@ mod tests {
             timeouts.set_round_trips(MS * round_trip, MS * round_trip);
             timeouts.record_silence(MS * silence);
             assert_eq!(timeouts.election(), MS * expected, "{flag:?}, {round_trip}, {silence}");
+        }
+    }
+
+    #[test]
+    fn a_distant_peer_lengthens_the_wait_for_witnesses() {
+        let timeouts = Timeouts::default();
+        for (dial, expected) in [(1, 1000), (300, 1500), (1, 1500)] {
+            timeouts.record_dial(MS * dial);
+            assert_eq!(timeouts.witnesses(), MS * expected);
         }
     }
 

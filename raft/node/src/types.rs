@@ -100,7 +100,7 @@ pub(crate) fn log_id(term: u64, leader: u64, index: u64) -> LogId {
 }
 
 pub(crate) fn ballot(leader: LeaderId) -> Ballot {
-    Ballot { term: leader.term, candidate: leader.node_id }
+    Ballot::new(leader.term, leader.node_id)
 }
 
 /// The end of a log with this last entry.

@@ -8,6 +8,7 @@ pub mod etcd_alarm;
 pub mod lineage;
 pub mod record;
 pub mod request_table;
+pub mod revision_times;
 pub mod revocation;
 pub mod setting;
 

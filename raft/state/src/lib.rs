@@ -43,6 +43,7 @@ pub use cluster_metadata::etcd_alarm::EtcdAlarm;
 pub use cluster_metadata::lineage::{Lineage, LineageId, LineageRecord};
 pub use cluster_metadata::record::MetadataRecord;
 pub use cluster_metadata::request_table::RequestRecord;
+pub use cluster_metadata::revision_times::RevisionTimes;
 pub use cluster_metadata::revocation::{Revocation, RevocationKind};
 pub use cluster_metadata::setting::ClusterSetting;
 pub use cluster_metadata::{ClusterMetadata, ClusterMetadataChange, JoinToken};

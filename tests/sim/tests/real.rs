@@ -53,6 +53,11 @@ fn real_worlds_survive_lost_restored_and_full_disks() {
 }
 
 #[test]
+fn real_worlds_fail_over_in_time_on_a_lan() {
+    survive("failover");
+}
+
+#[test]
 fn real_worlds_make_progress_under_lasting_conditions() {
     let overrides = &PlanOverrides { script: Some("lasting".to_owned()), ..PlanOverrides::default() };
     for seed in 1..=LASTING {

@@ -1,6 +1,6 @@
 //! The abstract log: entries without content, and memberships as sets of bits.
 
-use raft_admission::{Ballot, Position};
+use raft_admission::{Ballot, Birth, MemberId, Position};
 
 /// A set of member ids, or of machines.
 pub type Set = u8;
@@ -21,11 +21,19 @@ pub fn subsets(set: Set) -> impl Iterator<Item = Set> {
     (0..=set).filter(move |subset| subset & !set == 0)
 }
 
+pub fn member_id(id: u8) -> Option<MemberId> {
+    MemberId::new(id.into())
+}
+
+pub fn birth(number: u8) -> Option<Birth> {
+    Birth::new(number.into())
+}
+
 /// A term and a candidate.
 pub type Vote = (u8, u8);
 
 pub fn ballot((term, candidate): Vote) -> Ballot {
-    Ballot { term: term.into(), candidate: candidate.into() }
+    Ballot::new(term.into(), candidate.into())
 }
 
 /// The leader of a log's last entry, and its length.

@@ -49,11 +49,13 @@ enum Evidence {
     Test(&'static str),
 }
 
-const EVIDENCE: [(&str, Evidence); 20] = [
+const EVIDENCE: [(&str, Evidence); 21] = [
     ("damaged", Evidence::Test("a_damaged_member_needs_a_new_id")),
     ("log-deleted", Evidence::Scenario("lost disks")),
     ("behind-list", Evidence::Scenario("growth, restored")),
+    ("foreign-log", Evidence::Test("a_granted_id_never_resumes_an_earlier_log")),
     ("has-log", Evidence::Scenario("growth, lost disk")),
+    ("granted", Evidence::Test("a_granted_id_never_resumes_an_earlier_log")),
     ("late-founder", Evidence::Scenario("founding")),
     ("join", Evidence::Scenario("lost disks")),
     ("listen-first", Evidence::Test("a_lone_founder_listens_for_callers")),
@@ -66,7 +68,6 @@ const EVIDENCE: [(&str, Evidence); 20] = [
     ("lost-entries", Evidence::Scenario("restored disk")),
     ("lost-campaign", Evidence::Test("a_member_does_not_campaign_twice_in_a_term")),
     ("lost-member", Evidence::Test("the_only_voter_yields_to_its_own_later_members")),
-    ("leader-confirms", Evidence::Test("a_leader_with_a_quorum_ends_the_wait")),
     ("alone", Evidence::Test("a_member_alone_waits_for_unknown_witnesses")),
     ("witnesses", Evidence::Scenario("restored disk")),
     ("admit", Evidence::Scenario("founding")),

@@ -28,7 +28,7 @@ pub enum Event {
     Open,
     RunRaft,
     WriteFirstEntry,
-    Ask { to: u8, connected: Set },
+    Ask { to: u8 },
     HearRequest,
     TimeOut,
     Join { leader: u8, followers: Set },
@@ -53,12 +53,7 @@ impl Cluster {
 
         let log = world.log(at);
         let questions = process.admission.questions(&log);
-        for to in elements(among).filter(|to| questions.contains(to)) {
-            events.push(Event::Ask { to, connected: 0 });
-            if *stage == Stage::Checking && world[to].leads() {
-                events.push(Event::Ask { to, connected: among });
-            }
-        }
+        events.extend(elements(among).filter(|to| questions.contains(to)).map(|to| Event::Ask { to }));
         let is_timed = process.admission.is_timer_running(&log);
         let is_called = || elements(among).any(|from| world.may_campaign(from) && world.addresses(from, at));
         match self.decision(world, at) {
@@ -95,7 +90,7 @@ impl Cluster {
         match event {
             Event::Open => self.open(world, at),
             Event::RunRaft => world.run_raft(at),
-            Event::Ask { to, connected } => self.ask(world, at, to, connected),
+            Event::Ask { to } => self.ask(world, at, to),
             Event::HearRequest => world[at].process().admission.hear_request(Position::default()),
             Event::TimeOut => world[at].process().admission.time_out(),
             Event::WriteFirstEntry => return world.write_first_entry(at),

@@ -1,8 +1,10 @@
 //! A process: the steps of its start and its questions. This does for the model what `raft/node/src/admission` does for the product.
 
-use raft_admission::{Admission, Decision, Disk, Log, Loss, Position, Reply, Settings, Stage, Testimony};
+use raft_admission::{
+    Admission, Birth, Decision, Disk, Log, Loss, MemberId, Position, Reply, Settings, Stage, Testimony,
+};
 
-use crate::log::{Entry, Membership, Set, ballot, elements, end, has, membership, position};
+use crate::log::{Entry, Membership, Set, ballot, birth, elements, end, has, member_id, membership, position};
 use crate::model::Cluster;
 use crate::world::{Directory, Process, Violation, World};
 
@@ -10,7 +12,7 @@ impl World {
     pub fn log(&self, at: u8) -> Log<u8> {
         let machine = &self[at];
         let latest = machine.membership();
-        let masters = elements(latest.members).map(|id| (id.into(), self.home(id)));
+        let masters = elements(latest.members).map(|id| (member_id(id).unwrap(), self.home(id)));
         let is_only_voter = latest.voters == [1 << machine.disk.id; 2];
         Log {
             vote: ballot(machine.vote()),
@@ -18,7 +20,8 @@ impl World {
             masters: masters.filter(|(_, home)| *home != at).collect(),
             is_only_voter,
             lineage: None,
-            last_id: (is_only_voter && machine.leads()).then_some(latest.last_id.into()),
+            is_ready: is_only_voter && machine.leads(),
+            last_id: member_id(latest.last_id),
         }
     }
 
@@ -30,7 +33,7 @@ impl World {
     /// Stores the id, and starts Raft.
     pub fn run_raft(&mut self, at: u8) {
         let machine = &mut self[at];
-        machine.disk.id = machine.process().admission.id() as u8;
+        machine.disk.id = machine.process().admission.id().map_or(0, MemberId::get) as u8;
         machine.disk.vote.get_or_insert((0, machine.disk.id));
         machine.process().runs_raft = true;
     }
@@ -49,7 +52,7 @@ impl World {
         self.homes[usize::from(next.last_id)] = at;
         self.append(leader, followers, next);
         self[at].disk = Directory { birth: self.draw_birth(at), ..Directory::default() };
-        self[at].process().admission.join(next.last_id.into());
+        self[at].process().admission.advance(&Decision::Begin(member_id(next.last_id).unwrap()));
         self.unsound &= !(1 << at);
         self.copy.take_if(|copy| copy.machine == at);
         self.run_raft(at);
@@ -66,15 +69,15 @@ impl Cluster {
         let founders = (0..self.founders).filter(|other| *other != at);
         let listed = elements(machine.list.peers).collect();
         let settings = if at < self.founders {
-            let founders = founders.map(|other| (u64::from(other) + 1, other)).collect();
-            Settings { founder: Some(u64::from(at) + 1), founders, peers: Vec::new(), listed }
+            let founders = founders.map(|other| (member_id(other + 1).unwrap(), other)).collect();
+            Settings { founder: member_id(at + 1), founders, listed, ..Settings::default() }
         } else {
-            Settings { founder: None, founders: Vec::new(), peers: founders.take(1).collect(), listed }
+            Settings { peers: founders.take(1).collect(), listed, ..Settings::default() }
         };
         let is_owner = machine.list.owner == (machine.disk.id, machine.disk.birth);
         let disk = Disk {
-            id: machine.disk.id.into(),
-            birth: machine.disk.birth.into(),
+            id: member_id(machine.disk.id),
+            birth: birth(machine.disk.birth),
             has_vote: machine.disk.vote.is_some(),
             last: position(end(&machine.disk.log)),
             listed: if is_owner { position(machine.list.stored) } else { Position::default() },
@@ -85,10 +88,10 @@ impl Cluster {
             Some(Process { admission, runs_raft: false, founding: None, leads: false, stored: Default::default() });
     }
 
-    /// One question and its reply. A leader can use the machines in `connected` to confirm that it leads.
-    pub fn ask(&self, world: &mut World, at: u8, to: u8, connected: Set) {
-        let id = world[at].process.as_ref().unwrap().admission.id() as u8;
-        let Some(reply) = self.reply(world, at, id, to, connected) else { return };
+    /// One question and its reply.
+    pub fn ask(&self, world: &mut World, at: u8, to: u8) {
+        let id = world[at].process.as_ref().unwrap().admission.id().map_or(0, MemberId::get) as u8;
+        let Some(reply) = self.reply(world, at, id, to) else { return };
         let is_unknown = match reply {
             Reply::Absent => false,
             Reply::Empty(_) | Reply::Lost => id > self.founders,
@@ -100,7 +103,7 @@ impl Cluster {
         world[at].process().admission.hear(to, reply);
     }
 
-    fn reply(&self, world: &World, at: u8, id: u8, to: u8, connected: Set) -> Option<Reply<u8>> {
+    fn reply(&self, world: &World, at: u8, id: u8, to: u8) -> Option<Reply<u8>> {
         let peer = &world[to];
         let Some(process) = &peer.process else { return Some(Reply::Absent) };
         if !process.runs_raft {
@@ -108,7 +111,7 @@ impl Cluster {
         }
         let is_founder = peer.disk.id <= self.founders;
         if is_founder && peer.disk.log.is_empty() {
-            return Some(Reply::Empty(peer.disk.birth.into()));
+            return birth(peer.disk.birth).map(Reply::Empty);
         }
         if !world.is_same_founding(at, to) {
             return Some(Reply::Absent);
@@ -116,19 +119,17 @@ impl Cluster {
 
         let mut testimony = Testimony {
             is_formed: peer.disk.committed > 0 || !is_founder,
-            your_birth: peer.membership().birth(id).into(),
+            your_birth: birth(peer.membership().birth(id)),
             ..Testimony::default()
         };
         // No rule for a process without an id reads the rest, which would only multiply the states.
         if matches!(world[at].process.as_ref()?.admission.stage(), Stage::Checking | Stage::Admitted) {
             let log = world.log(to);
-            let has_committed = end(peer.committed()).0 == peer.vote();
             testimony = Testimony {
-                id: peer.disk.id.into(),
+                id: member_id(peer.disk.id),
                 vote: log.vote,
                 last: log.last,
                 masters: log.masters.into_iter().filter(|(_, home)| *home != at).collect(),
-                leads: peer.leads() && has_committed && world.has_quorum(to, world.followers(to) & connected),
                 you_stored: position(process.stored[usize::from(id)]),
                 you_were_removed: membership(peer.committed()).has_removed(id),
                 ..testimony
@@ -149,7 +150,7 @@ impl Cluster {
                 Decision::Wait(_) | Decision::Join(_) => return,
                 Decision::Admit(_) | Decision::Leave if !runs_raft => return,
                 Decision::Admit(vote) => {
-                    world[at].disk.vote = Some((vote.term as u8, vote.candidate as u8));
+                    world[at].disk.vote = Some((vote.term as u8, vote.candidate_number() as u8));
                     world.copy.take_if(|copy| copy.machine == at && copy.disk.is_none());
                 }
                 Decision::Found(others) => self.found(world, at, others),
@@ -164,7 +165,8 @@ impl Cluster {
                     }
                 }
                 Decision::GiveUp(_) => return world.end_process(at),
-                Decision::AskAgain(_) | Decision::Resume(_) | Decision::Leave | Decision::Stay => {}
+                Decision::AskAgain(_) | Decision::Resume(_) | Decision::Begin(_) | Decision::Leave | Decision::Stay => {
+                }
             }
             world[at].process().admission.advance(&decision);
             if decision == Decision::Stay {
@@ -173,10 +175,10 @@ impl Cluster {
         }
     }
 
-    fn found(&self, world: &mut World, at: u8, others: &[(u64, u64)]) {
+    fn found(&self, world: &mut World, at: u8, others: &[(MemberId, Birth)]) {
         let mut births = [0; 4];
         births[usize::from(at) + 1] = world[at].disk.birth;
-        others.iter().for_each(|(id, birth)| births[*id as usize] = *birth as u8);
+        others.iter().for_each(|(id, birth)| births[id.get() as usize] = birth.get() as u8);
         if world.acknowledged[0].first().is_some_and(|first| first.membership.births != births) {
             world.violation = Some(Violation::SecondFounding);
         }

@@ -3,14 +3,14 @@
 use raft_admission::is_same_founding;
 
 use crate::faults::BACKUP_BIRTH;
-use crate::log::{Entry, Membership, Set, elements, end, has, membership, set_of};
+use crate::log::{Entry, Membership, Set, birth, elements, end, has, membership, set_of};
 use crate::world::{MACHINES, Violation, World};
 
 impl World {
     pub fn is_same_founding(&self, one: u8, other: u8) -> bool {
         let founder = self[one].disk.id.min(self[other].disk.id);
-        let birth = |machine: u8| membership(self[machine].committed()).birth(founder).into();
-        is_same_founding(birth(one), birth(other))
+        let recorded = |machine: u8| birth(membership(self[machine].committed()).birth(founder));
+        is_same_founding(recorded(one), recorded(other))
     }
 
     /// Whether a member addresses the one on this machine, and the header passes.

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_proto::peer as pb;
 use futures::future::BoxFuture;
-use futures::stream::{self, FuturesUnordered};
+use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use raft_admission::{Admission, Decision, Disk, Log, PATIENCE, Reply, Stage, Wait};
+use raft_admission::{Admission, Decision, Disk, Log, Reply, Stage, Wait};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::{Code, Status};
 
@@ -26,6 +25,12 @@ pub(super) const ASK_EVERY: Duration = Duration::from_millis(50);
 /// The same for an admitted member. It asks during every election, and must not slow that down.
 const ADMITTED_ASK_EVERY: Duration = Duration::from_millis(300);
 
+/// The timer counts in steps of this length, so that a stopped or busy process loses only one. It cannot hear replies meanwhile.
+const TIMER_STEP: Duration = Duration::from_millis(100);
+
+/// A working cluster adds a member within this time, and the advice for one that does not is drastic.
+const JOIN_GRACE: Duration = Duration::from_secs(10);
+
 /// An address, and its reply or why there is none.
 type Answer = (String, Result<Reply<String>, Status>);
 
@@ -36,7 +41,9 @@ pub(crate) struct Inquiry {
     pub(crate) gate: Arc<Gate>,
     questions: FuturesUnordered<BoxFuture<'static, Answer>>,
     asked: BTreeMap<String, AskedPeer>,
-    deadline: Option<Instant>,
+    /// How long the timer of this stage has run, and when its next step ends.
+    waited: Duration,
+    step_end: Option<Instant>,
     logged: Option<Decision<String>>,
     reminder: Reminder,
     begun: Instant,
@@ -47,8 +54,6 @@ struct AskedPeer {
     is_pending: bool,
     /// Whether a question has ended, with a reply or without.
     was_tried: bool,
-    /// The member that has answered there.
-    member: Option<u64>,
     failure: Option<String>,
 }
 
@@ -63,7 +68,8 @@ impl Inquiry {
             gate,
             questions: FuturesUnordered::new(),
             asked: BTreeMap::new(),
-            deadline: None,
+            waited: Duration::ZERO,
+            step_end: None,
             logged: None,
             reminder: Reminder::new(),
             begun: Instant::now(),
@@ -85,8 +91,11 @@ impl Inquiry {
 
     /// Warns of a wait that lasts, with the errors of the peers.
     fn remind(&mut self, wait: &Wait<String>) {
-        // A working cluster adds a member within seconds, and the advice for one that does not is drastic.
-        let is_early = matches!(wait, Wait::Cluster(_)) && self.begun.elapsed() < PATIENCE;
+        let is_early = match wait {
+            Wait::Cluster(_) => self.begun.elapsed() < JOIN_GRACE,
+            Wait::Witnesses(_) => true,
+            Wait::Founders(_) | Wait::Callers | Wait::Contact(_) => false,
+        };
         if !is_early && self.reminder.is_due() {
             let errors: Vec<&String> = self.asked.values().filter_map(|peer| peer.failure.as_ref()).collect();
             tracing::warn!(?errors, "{wait}");
@@ -98,20 +107,13 @@ impl Inquiry {
         let before = self.admission.stage().clone();
         self.admission.advance(decision);
         if *self.admission.stage() != before {
-            self.deadline = None;
+            self.waited = Duration::ZERO;
+            self.step_end = None;
             self.reminder = Reminder::new();
         }
         if !matches!(decision, Decision::Wait(_) | Decision::Stay) {
             self.drop_questions();
         }
-        self.gate.publish(&self.admission);
-    }
-
-    /// The cluster has granted this new id.
-    pub(super) fn join(&mut self, id: u64) {
-        self.admission.join(id);
-        self.deadline = None;
-        self.drop_questions();
         self.gate.publish(&self.admission);
     }
 
@@ -128,7 +130,7 @@ impl Inquiry {
     /// The member that is expected at an address; 0 if that is not known.
     pub(super) fn id_at(&self, log: &Log<String>, address: &str) -> u64 {
         let founders = self.config.initial_members.iter().map(|member| (member.id, &member.peer_address));
-        let mut known = log.masters.iter().map(|(id, address)| (*id, address)).chain(founders);
+        let mut known = log.masters.iter().map(|(id, address)| (id.get(), address)).chain(founders);
         known.find(|(_, known)| *known == address).map_or(0, |(id, _)| id)
     }
 
@@ -137,29 +139,31 @@ impl Inquiry {
         for address in self.admission.questions(log) {
             self.ask(peers, log, address);
         }
-        let is_checking = *self.admission.stage() == Stage::Checking;
-        if self.deadline.is_none() && self.admission.is_timer_running(log) {
-            let limit = if is_checking { PATIENCE } else { self.config.timing.founding_delay };
-            self.deadline = Some(Instant::now() + limit);
-            self.reminder = Reminder::new();
+        let limit = match self.admission.stage() {
+            Stage::Checking => peers.timeouts.witnesses(),
+            _ => self.config.timing.founding_delay,
+        };
+        if self.step_end.is_none() && self.admission.is_timer_running(log) {
+            self.step_end = Some(Instant::now() + TIMER_STEP.min(limit));
         }
 
         tokio::select! {
             biased;
             Some(answer) = self.questions.next() => self.hear(answer),
-            () = sleep_until(self.deadline.unwrap_or_else(Instant::now)), if self.deadline.is_some() => self.time_out(),
+            () = sleep_until(self.step_end.unwrap_or_else(Instant::now)), if self.step_end.is_some() => self.end_step(limit),
             () = self.gate.called.notified() => {}
         }
         self.gate.deliver_calls(&mut self.admission);
     }
 
-    fn time_out(&mut self) {
-        // A process that was stopped has not been listening: its timer starts again.
-        if self.deadline.take().is_some_and(|deadline| deadline.elapsed() > TIMEOUT) {
+    fn end_step(&mut self, limit: Duration) {
+        self.step_end = None;
+        self.waited += TIMER_STEP;
+        if self.waited < limit {
             return;
         }
-        if *self.admission.stage() == Stage::Checking {
-            tracing::warn!("masters stay silent: going on without their check for a restored disk");
+        if let Some(Decision::Wait(Wait::Witnesses(silent))) = &self.logged {
+            tracing::info!(?silent, "masters stay silent: going on without their check for a restored disk");
         }
         self.admission.time_out();
     }
@@ -171,14 +175,11 @@ impl Inquiry {
             return;
         }
         let pause = match self.admission.stage() {
-            Stage::Admitted if asked.was_tried || log.last_id.is_none() => Some(ADMITTED_ASK_EVERY),
+            Stage::Admitted if asked.was_tried || !log.is_ready => Some(ADMITTED_ASK_EVERY),
             _ => asked.was_tried.then_some(ASK_EVERY),
         };
-        let mut question = Question { peers: peers.clone(), to, address, entries: 0, may_lead: None };
-        if *self.admission.stage() == Stage::Checking {
-            question.entries = log.last.entries;
-            question.may_lead = asked.member;
-        }
+        let entries = if *self.admission.stage() == Stage::Checking { log.last.entries } else { 0 };
+        let question = Question { peers: peers.clone(), to, address, entries };
         let answer = async move {
             if let Some(pause) = pause {
                 sleep(pause).await;
@@ -194,7 +195,7 @@ impl Inquiry {
         match reply {
             Ok(reply) => {
                 match &reply {
-                    Reply::Member(peer) => asked.member = Some(peer.id),
+                    Reply::Member(_) => {}
                     Reply::Absent => asked.failure = Some(format!("{address}: connection refused")),
                     Reply::Empty(_) | Reply::Lost => asked.failure = Some(format!("{address}: it has no usable data")),
                 }
@@ -227,32 +228,19 @@ struct Question {
     address: String,
     /// The length of this member's log, while that cannot grow; else 0.
     entries: u64,
-    /// The member there, if it is to be asked whether it leads.
-    may_lead: Option<u64>,
 }
 
 impl Question {
     async fn send(&self) -> Result<Reply<String>, Status> {
         let Self { peers, to, address, .. } = self;
-        let leads = timeout(TIMEOUT, self.leads()).await == Ok(Some(true));
         match hello(peers, self.entries, *to, address).await {
             Ok(answer) => {
                 peers.headers.check_founding(answer.id, answer.founder_birth)?;
-                Ok(facts::reply_from_pb(answer, peers.addresses.own(), leads))
+                Ok(facts::reply_from_pb(answer, peers.addresses.own()))
             }
             Err(status) if matches!(status.code(), Code::DeadlineExceeded | Code::FailedPrecondition) => Err(status),
             Err(_) if timeout(TIMEOUT, peers.is_refused(*to, address)).await == Ok(true) => Ok(Reply::Absent),
             Err(status) => Err(status),
         }
-    }
-
-    /// Requests a read index without this member's vote, so that the leader needs a quorum of others.
-    async fn leads(&self) -> Option<bool> {
-        let peer = self.may_lead?;
-        let timeout_ms = u32::try_from(TIMEOUT.as_millis()).ok()?;
-        let request = pb::ReadIndexRequest { header: self.peers.headers.to(peer), timeout_ms, vote: None };
-        let mut client = self.peers.client_at(peer, &self.address).ok()?;
-        let mut answers = client.read_index(stream::iter([request])).await.ok()?.into_inner();
-        Some(answers.message().await.ok()??.confirmed)
     }
 }

@@ -5,14 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
-use raft_admission::{Ballot, Decision, Log};
+use raft_admission::{Ballot, Decision, Log, MemberId};
 
 use crate::admission::facts;
 use crate::admission::inquiry::Inquiry;
 use crate::context::Context;
 use crate::fence::Fence;
 use crate::raft::read_state;
-use crate::repair::rebuild::diverged_folder;
 use crate::types::{Vote, ballot, position};
 
 /// Runs until this member stops, is fenced, or learns that it was removed.
@@ -26,17 +25,12 @@ pub(crate) async fn run(context: Context, mut inquiry: Inquiry, fence: Fence, is
         {
             return;
         }
+        let has_taken_part = context.gate.is_open();
         inquiry.advance(&decision);
         match decision {
-            Decision::Fence(loss) => {
-                // It may have acknowledged writes that no other member has.
-                if log.is_only_voter
-                    && let Err(error) = std::fs::create_dir_all(diverged_folder(&context.config.data_dir, context.id()))
-                {
-                    return context.exit.now(&format!("{loss}, and its data cannot be set aside: {error}"));
-                }
-                return fence.fence(&loss.to_string());
-            }
+            // It may have acknowledged writes that no other member has.
+            Decision::Fence(loss) if has_taken_part || log.is_only_voter => return fence.diverged(&loss.to_string()),
+            Decision::Fence(loss) => return fence.fence(&loss.to_string()),
             Decision::Leave => {
                 tracing::error!(
                     id = context.id(),
@@ -50,7 +44,7 @@ pub(crate) async fn run(context: Context, mut inquiry: Inquiry, fence: Fence, is
         tokio::select! {
             biased;
             () = inquiry.listen(&context.peers, &log) => {}
-            changed = status.wait_for(|now| now.ready != log.last_id.is_some()) => if changed.is_err() { return },
+            changed = status.wait_for(|now| now.ready != log.is_ready) => if changed.is_err() { return },
         }
     }
 }
@@ -70,7 +64,8 @@ async fn read_log(context: &Context) -> Option<Log<String>> {
         last: position(last),
         masters: facts::masters(membership.membership(), context.id(), &context.peers.addresses),
         is_only_voter: membership.voter_ids().eq([context.id()]),
-        last_id: context.status.borrow().ready.then_some(last_id),
+        is_ready: context.status.borrow().ready,
+        last_id: MemberId::new(last_id),
         lineage: facts::lineage(context),
     })
 }
@@ -78,7 +73,7 @@ async fn read_log(context: &Context) -> Option<Log<String>> {
 /// Stores a higher vote, as Raft does for any higher term that it sees. No candidate learns of it, so it elects nobody.
 async fn raise_vote(context: &Context, to: Ballot) -> Option<()> {
     let (own, last) = read_state(&context.raft, |state| (*state.vote_ref(), state.log_ids.last().copied())).await?;
-    let mut request = VoteRequest::new(Vote::new(to.term, to.candidate), last);
+    let mut request = VoteRequest::new(Vote::new(to.term, to.candidate_number()), last);
     request.leadership_transfer_from = Some(own);
     context.raft.vote(request).await.ok().map(drop)
 }

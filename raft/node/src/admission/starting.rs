@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_proto::peer as pb;
-use raft_admission::{Decision, Disk, Log, Loss, Stage, Wait};
+use raft_admission::{Birth, Decision, Disk, Log, Loss, MemberId, Stage, Wait};
 use raft_log::Identity;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
@@ -62,13 +62,22 @@ impl Directory {
     }
 
     fn disk(&self, config: &NodeConfig) -> Disk {
-        let Identity { member: id, birth, .. } = *self.identity();
+        let id = MemberId::new(self.identity().member);
+        let birth = Birth::new(self.identity().birth);
         let listed = config.member_list.stored;
         match self {
             Self::Opened(data) => {
                 Disk { id, birth, has_vote: data.log.disk().vote().is_some(), last: data.last(), listed, damage: None }
             }
             Self::Fenced(_, why) => Disk { id, birth, damage: Some(why.clone()), ..Disk::default() },
+        }
+    }
+
+    /// Why a member that needs an id cannot use this directory.
+    fn defect(&self) -> &str {
+        match self {
+            Self::Opened(_) => "its data directory is empty",
+            Self::Fenced(_, why) => why,
         }
     }
 
@@ -100,18 +109,14 @@ pub(crate) async fn identify(
     connect: impl Fn(u64, StoredMembership) -> Arc<Peers>,
 ) -> Result<Identified, OpenError> {
     let mut inquiry = Inquiry::new(config.clone(), directory.disk(config), gate);
-    let peers = connect(inquiry.admission.id(), directory.membership());
+    let peers = connect(inquiry.admission.id().map_or(0, MemberId::get), directory.membership());
     let log = directory.log(&peers);
     let begun = Instant::now();
     let mut births = None;
     let mut has_announced = false;
-    // It has just joined through the API.
-    if directory.identity().member == 0 && config.has_joined() {
-        inquiry.join(config.id);
-    }
 
     loop {
-        let decision = match inquiry.admission.stage() {
+        let mut decision = match inquiry.admission.stage() {
             Stage::Admitted => break,
             Stage::Checking => match timeout(FIRST_REPLIES, first_replies(&mut inquiry, &peers, &log)).await {
                 Ok(Some(loss)) => Decision::Fence(loss),
@@ -126,6 +131,9 @@ pub(crate) async fn identify(
                 decision => decision,
             },
         };
+        if matches!(decision, Decision::Wait(_) | Decision::Join(_)) {
+            shared.hooks.lacks_data.send_replace(Some(directory.defect().to_owned()));
+        }
         match &decision {
             Decision::Wait(wait) => {
                 if let Wait::Cluster(members) = wait
@@ -143,8 +151,8 @@ pub(crate) async fn identify(
             Decision::Join(members) => {
                 let members = members.iter().map(|address| (inquiry.id_at(&log, address), address.clone())).collect();
                 if let Some(id) = request_id(config, &peers, members).await? {
-                    tracing::info!(member = id, "this data directory has no usable state: joined with a new id");
-                    inquiry.join(id);
+                    tracing::info!(member = id.get(), "this data directory has no usable state: joined with a new id");
+                    decision = Decision::Begin(id);
                 } else {
                     sleep((begun.elapsed() / 20).clamp(ASK_EVERY, JOIN_PAUSE_MAX)).await;
                 }
@@ -158,8 +166,9 @@ pub(crate) async fn identify(
         inquiry.advance(&decision);
     }
     inquiry.drop_questions();
+    shared.hooks.lacks_data.send_replace(None);
 
-    let id = inquiry.admission.id();
+    let id = inquiry.admission.id().expect("a member that checks or is admitted has an id").get();
     let mut data = match directory {
         Directory::Opened(data) => *data,
         Directory::Fenced(folder, why) => {
@@ -200,14 +209,15 @@ async fn fence(config: &NodeConfig, directory: Directory, loss: &Loss, has_peers
     Ok(Directory::Fenced(folder, why))
 }
 
-fn founders(config: &NodeConfig, others: &[(u64, u64)], own_birth: u64) -> BTreeMap<u64, Address> {
-    let birth = |id: u64| others.iter().find(|(other, _)| *other == id).map_or(own_birth, |(_, birth)| *birth);
+fn founders(config: &NodeConfig, others: &[(MemberId, Birth)], own_birth: u64) -> BTreeMap<u64, Address> {
+    let birth =
+        |id: u64| others.iter().find(|(other, _)| other.get() == id).map_or(own_birth, |(_, birth)| birth.get());
     let members = config.initial_members.iter();
     members.map(|member| (member.id, Address { birth: birth(member.id), ..Address::from(member) })).collect()
 }
 
 /// Asks these members in turn for an id. Fails when the cluster refuses this member's certificate.
-async fn request_id(config: &NodeConfig, peers: &Peers, members: Vec<MemberAddress>) -> io::Result<Option<u64>> {
+async fn request_id(config: &NodeConfig, peers: &Peers, members: Vec<MemberAddress>) -> io::Result<Option<MemberId>> {
     for (member, address) in members {
         match enlist(config, peers, member, &address).await {
             Ok(id) => return Ok(Some(id)),
@@ -220,7 +230,7 @@ async fn request_id(config: &NodeConfig, peers: &Peers, members: Vec<MemberAddre
     Ok(None)
 }
 
-async fn enlist(config: &NodeConfig, peers: &Peers, to: u64, address: &str) -> Result<u64, Status> {
+async fn enlist(config: &NodeConfig, peers: &Peers, to: u64, address: &str) -> Result<MemberId, Status> {
     let mut client = peers.client_at(to, address).map_err(|e| Status::unavailable(e.to_string()))?;
     let request = pb::EnlistRequest {
         protocol: PROTOCOL_VERSION,
@@ -230,5 +240,8 @@ async fn enlist(config: &NodeConfig, peers: &Peers, to: u64, address: &str) -> R
     };
     let answer = timeout(JOIN_TIMEOUT * 2, client.enlist(request)).await;
     let answer = answer.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner();
-    if answer.refusal.is_empty() && answer.id != 0 { Ok(answer.id) } else { Err(Status::unavailable(answer.refusal)) }
+    match MemberId::new(answer.id) {
+        Some(id) if answer.refusal.is_empty() => Ok(id),
+        _ => Err(Status::unavailable(answer.refusal)),
+    }
 }

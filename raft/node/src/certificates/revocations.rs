@@ -1,13 +1,13 @@
 //! The revocations that are in force on this member, and which certificate may speak as which member id.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{Stream, stream};
 use raft_state::store::StoreStatus;
 use raft_state::{ClusterMetadata, Revocation, RevocationKind};
 use tokio::sync::watch;
 
-use super::certificate::Certificate;
+use super::certificate::{Certificate, MASTERS_GROUP};
 use super::guard::{Guarded, Validity};
 
 /// The revocations, as far as this member has applied the log. Clones share them.
@@ -21,6 +21,8 @@ struct Known {
     newest: BTreeMap<String, u64>,
     /// The names of the members in this member's log.
     names: BTreeMap<u64, String>,
+    /// The serial numbers of removed names' certificates whose holders say that they have joined again.
+    returned: BTreeSet<String>,
     /// Whether this member leads or keeps up with a leader, and so knows all members.
     is_current: bool,
 }
@@ -42,7 +44,10 @@ impl Known {
         }
         let replaced = by_name(RevocationKind::ReplacedMember).filter(is_earlier);
         let replaced = replaced.filter(|revocation| revocation.kept_key != certificate.key_hash);
-        replaced.or_else(|| by_name(RevocationKind::RemovedMember).filter(|revocation| self.is_in_force(revocation)))
+        if replaced.is_some() || self.returned.contains(&certificate.serial) {
+            return replaced;
+        }
+        by_name(RevocationKind::RemovedMember).filter(|revocation| self.is_in_force(revocation))
     }
 
     /// Returns whether one of the members is news.
@@ -101,6 +106,25 @@ impl Revocations {
         self.0.send_if_modified(|known| known.learn(members));
     }
 
+    /// Takes a master's word that its removed name has joined again under this id, until this member has a leader. Without one it
+    /// cannot know, and the two may be the only majority. A removed master that runs again has its old id or none.
+    pub(crate) fn hear_return(&self, certificate: &Certificate, id: u64) {
+        self.0.send_if_modified(|known| {
+            let is_new_id = !known.metadata.is_retired(id) && !known.names.contains_key(&id);
+            let is_later = |found: Revocation| found.kind == RevocationKind::RemovedMember && id > found.member_id;
+            let may_vote = certificate.is_in(MASTERS_GROUP);
+            if known.is_current || !may_vote || !is_new_id || !known.find(certificate).is_some_and(is_later) {
+                return false;
+            }
+            tracing::warn!(
+                name = certificate.user,
+                id,
+                "a removed name has joined again, by its own word: accepting it until there is a leader"
+            );
+            known.returned.insert(certificate.serial.clone())
+        });
+    }
+
     /// Takes in the membership, and whether it is the latest.
     pub(crate) fn set_members(&self, status: &StoreStatus) {
         self.0.send_if_modified(|known| {
@@ -108,7 +132,8 @@ impl Revocations {
             let named = status.members.iter().filter(|member| !member.name.is_empty());
             known.names = named.clone().map(|member| (member.id, member.name.clone())).collect();
             known.is_current = status.ready || status.leads;
-            known.learn(named.map(|member| (member.id, member.name.as_str())))
+            let has_forgotten = known.is_current && !std::mem::take(&mut known.returned).is_empty();
+            known.learn(named.map(|member| (member.id, member.name.as_str()))) || has_forgotten
         });
     }
 
@@ -126,7 +151,6 @@ mod tests {
     use raft_state::{ClusterMetadataChange, MetadataRecord};
 
     use super::*;
-    use crate::certificates::certificate::MASTERS_GROUP;
 
     fn certificate(user: &str, group: &str, issued_us: i64, key: u8) -> Certificate {
         let (user, groups, serial) = (user.to_owned(), vec![group.to_owned()], format!("{key:x}"));
@@ -173,6 +197,31 @@ mod tests {
         assert_eq!((revocations.find(&m3), revocations.all()), (Some(removed.clone()), vec![removed]));
         revocations.learn([(5, "m3")].into_iter());
         assert_eq!((revocations.find(&m3), revocations.all()), (None, Vec::new()));
+    }
+
+    #[test]
+    fn a_return_counts_only_with_a_new_id_and_without_a_leader() {
+        let removed = Revocation { member_id: 3, ..Revocation::new(RevocationKind::RemovedMember, "m3", 10) };
+        let members = vec![Member { id: 4, name: "m4".to_owned(), ..Member::default() }];
+        let status = |ready| StoreStatus { members: members.clone(), ready, ..StoreStatus::default() };
+        for (group, id, ready, is_accepted) in [
+            (MASTERS_GROUP, 5, false, true),
+            (MASTERS_GROUP, 5, true, false),
+            (MASTERS_GROUP, 4, false, false),
+            (MASTERS_GROUP, 3, false, false),
+            (MASTERS_GROUP, 0, false, false),
+            (crate::REPLICAS_GROUP, 5, false, false),
+        ] {
+            let revocations = with(&[removed.change(), ClusterMetadataChange::Retired(3)]);
+            let m3 = certificate("m3", group, 5, 1);
+            revocations.set_members(&status(ready));
+            revocations.hear_return(&m3, id);
+            assert_eq!(revocations.find(&m3).is_none(), is_accepted, "{group} {id} {ready}");
+            assert!(revocations.find(&certificate("m3", group, 5, 2)).is_some(), "another certificate");
+
+            revocations.set_members(&status(true));
+            assert!(revocations.find(&m3).is_some(), "the leader's membership lacks it");
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@ use crate::election::voter::{Event, Voter};
 
 mod fast_failover;
 pub(crate) mod quorum_loss;
+mod reach;
 mod stall_timer;
 pub(crate) mod successor;
 mod timer;

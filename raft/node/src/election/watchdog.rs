@@ -1,7 +1,8 @@
 //! The leader's watchdog: it gives way when another member would serve clients better.
 //!
 //! Heartbeats alone keep followers from electing another leader. So a leader must notice by itself that it has no quorum, that its
-//! disk is stuck, that its entries reach nobody, or that its links keep failing. Slowness that all members share is no reason.
+//! disk is stuck, that its entries reach nobody, that its links keep failing, or that followers cannot connect to it.
+//! Slowness that all members share is no reason.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -15,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::context::Context;
+use crate::election::reach::Reach;
 use crate::election::stall_timer::StallTimer;
 use crate::election::successor::{HandoverAttempts, choose_successor_except, hand_across, matched};
 use crate::metrics::increment;
@@ -44,6 +46,9 @@ struct Watchdog {
     /// The commit index, and the bytes that the voters behind it have received.
     replication: StallTimer<(Option<LogId>, u64)>,
     preferred: StallTimer<Option<u64>>,
+    /// For how long some voter has been unable to connect to this leader, and some voter would have served more.
+    lockout: StallTimer<()>,
+    outreached: StallTimer<()>,
     /// Until when the leader pauses for an election, unless the commit index moves.
     pause: Option<(Instant, Option<LogId>)>,
     /// Whether a hand-over was tried for the current stall of replication.
@@ -105,7 +110,9 @@ impl Watchdog {
         let has_quorum = self.check_quorum(context, now, &voters);
         let faster_disk = self.faster_disk(context, now, &voters);
         let is_stalled = self.is_replication_stalled(context, now, &voters);
-        let preferred = self.preferred(context, now, &voters);
+        let reach = reach(context, now, &voters);
+        let reachable = self.more_reachable(context, now, &reach);
+        let preferred = self.preferred(context, now, &voters, &reach);
         while self.handover.try_join_next().is_some() {}
         if !has_quorum || !self.handover.is_empty() || self.next_attempt > Some(Instant::now()) {
             return;
@@ -114,7 +121,7 @@ impl Watchdog {
         let keeps_lapsing = self.lapses[1].is_some_and(|seen| seen.elapsed() < GAP_MEMORY);
         let flapping = if keeps_lapsing && !peers.followers.is_sending_bulk() { near_side(&voters) } else { None };
         let attempts = &mut attempts[usize::from(flapping.is_some())];
-        let is_failing = faster_disk.is_some() || is_stalled || flapping.is_some();
+        let is_failing = faster_disk.is_some() || reachable.is_some() || is_stalled || flapping.is_some();
         if !(is_failing || preferred.is_some()) || (faster_disk.is_none() && !attempts.begin(Instant::now())) {
             return;
         }
@@ -122,10 +129,11 @@ impl Watchdog {
         if is_failing {
             peers.pause.decline_leadership();
         }
-        if let Some(to) = faster_disk.or(preferred) {
-            match faster_disk {
-                Some(_) => tracing::warn!(to, "the disk is stuck: handing leadership over"),
-                None => tracing::info!(to, "handing leadership to a master with a higher priority"),
+        if let Some(to) = faster_disk.or(reachable).or(preferred) {
+            match (faster_disk, reachable) {
+                (Some(_), _) => tracing::warn!(to, "the disk is stuck: handing leadership over"),
+                (_, Some(_)) => tracing::warn!(to, "another master would serve more voters: handing leadership over"),
+                _ => tracing::info!(to, "handing leadership to a master with a higher priority"),
             }
             let raft = raft.clone();
             self.handover.spawn(async move { drop(raft.trigger().transfer_leader(to).await) });
@@ -221,20 +229,55 @@ impl Watchdog {
                 * times
     }
 
+    /// The best successor, if voters cannot connect to this leader, for longer than it takes to replace a connection.
+    fn more_reachable(&mut self, context: &Context, now: &RaftMetrics, reach: &Reach<'_>) -> Option<u64> {
+        let peers = &context.peers;
+        let patience = peers.timeouts.lease() + peers.timeouts.retransmission();
+        let locked_out = reach.locked_out(now.id);
+        if self.lockout.update((), !locked_out.is_empty(), self.awake) >= patience {
+            let address = peers.addresses.own();
+            peers.log_refusal(
+                now.id,
+                &format!("the members {locked_out:?} cannot connect to this leader: open {address} to them"),
+            );
+        }
+
+        let better = || reach.better_than(now.id).filter(|id| is_master(now, *id));
+        if self.outreached.update((), better().next().is_some(), self.awake) < patience {
+            return None;
+        }
+        better()
+            .filter(|id| matched(now, *id) >= now.local_committed)
+            .max_by_key(|id| (reach.of(*id), matched(now, *id)))
+    }
+
     /// The voter with the highest priority above this member's, once it has kept up for [`PREFERRED_AFTER`].
-    fn preferred(&mut self, context: &Context, now: &RaftMetrics, voters: &Voters) -> Option<u64> {
+    fn preferred(&mut self, context: &Context, now: &RaftMetrics, voters: &Voters, reach: &Reach<'_>) -> Option<u64> {
         let config = &context.config;
         let fit = voters.iter().filter(|(id, voter)| {
             voter.report.may_lead
                 && voter.has_answered_within(config.autopilot.fresh)
                 && Duration::from_micros(voter.report.writing_us.unwrap_or(0)) < config.timing.fsync_stall
                 && matched(now, **id).map(|it| it.index + config.autopilot.lag_entries) >= now.last_log_index
-                && now.membership_config.get_node(id).is_some_and(|node| node.kind == MemberKind::Master)
+                && is_master(now, **id)
+                && reach.of(**id) >= reach.of(now.id)
         });
         let best = fit.filter_map(|(id, voter)| Some((voter.report.timing?.leader_priority, *id))).max();
         let best = best.filter(|(priority, _)| *priority > config.timing.leader_priority).map(|(_, id)| id);
         if self.preferred.update(best, best.is_some(), self.awake) >= PREFERRED_AFTER { best } else { None }
     }
+}
+
+fn reach<'a>(context: &Context, now: &RaftMetrics, voters: &'a Voters) -> Reach<'a> {
+    let answering = voters
+        .iter()
+        .filter(|(_, voter)| voter.has_answered_within(context.peers.timeouts.election() + voter.round_trip() * 2));
+    let reports = answering.map(|(id, voter)| (*id, &voter.report.unreached[..]));
+    Reach { unreached: reports.chain([(now.id, &[][..])]).collect(), voters: voters.len() + 1 }
+}
+
+fn is_master(now: &RaftMetrics, id: u64) -> bool {
+    now.membership_config.get_node(&id).is_some_and(|node| node.kind == MemberKind::Master)
 }
 
 fn measure_round_trips(context: &Context, now: &RaftMetrics, voters: &Voters) {

@@ -1,6 +1,7 @@
 //! Faults for tests: links between members that can be cut, disks that hang or are full, states that diverge.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -19,6 +20,8 @@ pub struct Faults {
 struct ActiveFaults {
     /// Links that are cut, as (from, to).
     cut: BTreeSet<(u64, u64)>,
+    /// Connections that fail, as (the member that opens them, the one that listens).
+    blocked: BTreeSet<(u64, u64)>,
     /// Links on which log entries are held up, as (leader, follower).
     held_entries: BTreeSet<(u64, u64)>,
     /// Members whose log's disk hangs.
@@ -38,6 +41,11 @@ impl Faults {
         let mut active = self.active.lock();
         active.cut.insert((a, b));
         active.cut.insert((b, a));
+    }
+
+    /// Fails the connections that one member opens to another, as a firewall does. Those in the other direction work.
+    pub fn block(&self, from: u64, to: u64) {
+        self.active.lock().blocked.insert((from, to));
     }
 
     /// Holds up the log entries that a leader sends to others, and nothing else: its heartbeats arrive.
@@ -95,6 +103,7 @@ impl Faults {
     pub fn heal(&self) {
         let mut active = self.active.lock();
         active.cut.clear();
+        active.blocked.clear();
         active.held_entries.clear();
         active.hanging.clear();
         active.slow.clear();
@@ -105,11 +114,20 @@ impl Faults {
     }
 
     /// Pending while a link is cut, or while it `carries_entries` and these are held up.
-    pub(crate) fn poll_link(&self, from: u64, to: u64, carries_entries: bool, context: &Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_link(
+        &self,
+        from: u64,
+        to: u64,
+        carries_entries: bool,
+        context: &Context<'_>,
+    ) -> Poll<io::Result<()>> {
         let mut active = self.active.lock();
+        if active.blocked.contains(&(from, to)) {
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
         let is_held = carries_entries && active.held_entries.contains(&(from, to));
         if !active.cut.contains(&(from, to)) && !is_held {
-            return Poll::Ready(());
+            return Poll::Ready(Ok(()));
         }
         active.waiting.push(context.waker().clone());
         Poll::Pending

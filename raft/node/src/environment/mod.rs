@@ -84,7 +84,7 @@ pub struct AppliedEntry<'a> {
     pub after: &'a Snapshot,
 }
 
-/// What tests replace.
+/// What tests replace, and what a caller observes of a start.
 #[derive(Clone, Default)]
 pub struct Hooks {
     /// Links that can be cut, and disks that can fail.
@@ -93,4 +93,6 @@ pub struct Hooks {
     pub environment: Option<Arc<dyn Environment>>,
     /// Called instead of ending the process.
     pub exit: Exit,
+    /// While the member waits for an id: why its data directory is not usable.
+    pub lacks_data: tokio::sync::watch::Sender<Option<String>>,
 }

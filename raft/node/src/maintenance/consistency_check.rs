@@ -93,7 +93,7 @@ impl HashResponder {
     fn check_hash(&self, index: u64, hash: u128, majority: u128) {
         if hash != majority {
             let why = format!("its state at index {index} has hash {hash:032x}, that of a majority {majority:032x}");
-            self.fence.fence(&why);
+            self.fence.diverged(&why);
         }
     }
 }

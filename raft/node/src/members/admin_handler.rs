@@ -84,6 +84,10 @@ impl AdminHandler {
         if self.peers.stored_logs.is_rolled_back(id) {
             return "its disk went back in time: it rejoins with a new id".to_owned();
         }
+        let follower = self.peers.followers.get(id);
+        if follower.has_answered_within(self.policy.fresh) && follower.report.unreached.contains(&view.leader) {
+            return format!("it cannot connect to the leader: open {} to it", self.peers.addresses.own());
+        }
         kind_change::promotion_blocker(view, &self.policy, id).unwrap_or_default()
     }
 

@@ -147,6 +147,17 @@ impl Peers {
         self.disconnected.lock().entry((peer, lane)).or_default().clone()
     }
 
+    /// The members to which one of the permanent connections is down. `prewarm.rs` keeps trying those to voters.
+    pub(crate) fn unreached(&self) -> Vec<u64> {
+        let is_down = |channel: &PeerChannel| matches!(channel, PeerChannel::Tls(channel) if channel.is_down());
+        let channels = self.channels.lock();
+        let down =
+            channels.iter().flatten().filter(|((_, lane), (_, channel))| *lane != Lane::Bulk && is_down(channel));
+        let mut members: Vec<u64> = down.map(|((peer, _), _)| *peer).collect();
+        members.dedup();
+        members
+    }
+
     /// Whether there are connections that can be opened in advance. The simulator's network has none.
     pub(crate) fn has_connections(&self) -> bool {
         self.environment.is_none()

@@ -39,11 +39,11 @@ pub(crate) fn log_id_from_pb(id: &pb::LogId) -> LogId {
 }
 
 pub(crate) fn ballot_to_pb(ballot: Ballot) -> pb::Ballot {
-    pb::Ballot { term: ballot.term, candidate: ballot.candidate, granted_by_quorum: false }
+    pb::Ballot { term: ballot.term, candidate: ballot.candidate_number(), granted_by_quorum: false }
 }
 
 pub(crate) fn ballot_from_pb(ballot: pb::Ballot) -> Ballot {
-    Ballot { term: ballot.term, candidate: ballot.candidate }
+    Ballot::new(ballot.term, ballot.candidate)
 }
 
 pub(crate) fn position_from_pb(entries: u64, leader: Option<pb::Ballot>) -> Position {
@@ -198,7 +198,7 @@ pub(crate) fn append_result_from_pb(response: pb::AppendResponse) -> Result<Appe
 /// The report in an answer to a heartbeat. Releases up to 0.2 say only whether their disk is writing.
 pub(crate) fn report_from_pb(response: &pb::AppendResponse) -> pb::FollowerReport {
     let is_writing = matches!(response.result, Some(pb::append_response::Result::Stored(it)) if it.received.is_some());
-    response.report.unwrap_or(pb::FollowerReport { writing_us: is_writing.then_some(0), ..Default::default() })
+    response.report.clone().unwrap_or(pb::FollowerReport { writing_us: is_writing.then_some(0), ..Default::default() })
 }
 
 pub(crate) fn vote_request_to_pb(request: &VoteRequest<TypeConfig>, header: Option<pb::Header>) -> pb::VoteRequest {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api_proto::peer as pb;
 use parking_lot::RwLock;
-use raft_admission::is_same_founding;
+use raft_admission::{Birth, is_same_founding};
 use tonic::{Request, Status};
 
 use crate::certificates::revocations::Revocations;
@@ -55,7 +55,7 @@ impl MessageHeaders {
 
     /// Checks what a peer sent as its [`Self::founder_birth`].
     pub(crate) fn check_founding(&self, peer: u64, birth: u64) -> Result<(), Status> {
-        if is_same_founding(self.founder_birth(peer), birth) {
+        if is_same_founding(Birth::new(self.founder_birth(peer)), Birth::new(birth)) {
             return Ok(());
         }
         Err(Status::failed_precondition(format!(

@@ -66,7 +66,7 @@ async fn hold_control(peers: Arc<Peers>, member: u64, hint: String) {
             timer = SearchTimer::new();
             tokio::select! {
                 biased;
-                () = disconnected.notified() => {}
+                () = disconnected.notified() => peers.addresses.set_reached(member, Err(Vec::new())),
                 // When it still answers at the membership's address, that one is kept.
                 () = moved.notified() => drop(discovery::search(&peers, member).await),
             }

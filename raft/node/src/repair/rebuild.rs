@@ -21,11 +21,6 @@ const DATA: [&str; 5] = ["log", "state", "snapshots", "incoming", "identity"];
 /// The folder, in the data folder, that they are moved to. The next rebuild overwrites it; people may remove it.
 const ASIDE: &str = "damaged";
 
-/// If this folder exists, it takes the data of this member id in place of [`ASIDE`], and nothing overwrites it.
-pub(crate) fn diverged_folder(data_dir: &Path, member: u64) -> PathBuf {
-    data_dir.join(format!("diverged-{member}"))
-}
-
 /// Why a data folder is not opened.
 pub(crate) enum OpenError {
     /// It is damaged, or was fenced before.
@@ -99,7 +94,7 @@ impl FencedFolder {
     pub(crate) async fn rebuild(self, member: u64, why: &str) -> io::Result<()> {
         self.mark(why).await?;
         run_blocking(move || {
-            let diverged = diverged_folder(&self.path, self.identity.member);
+            let diverged = fence::diverged_folder(&self.path, self.identity.member);
             move_aside(&self.path, &if diverged.exists() { diverged } else { self.path.join(ASIDE) })?;
             Identity { member, ..self.identity }.write(&self.path)?;
             fence::clear(&self.path)?;

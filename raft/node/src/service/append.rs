@@ -143,6 +143,7 @@ impl AppendContext {
             may_lead: status.borrow().ready
                 && self.disk_space.free() == FreeSpace::Enough
                 && !peers.pause.declines_leadership(),
+            unreached: peers.unreached(),
         }
     }
 }

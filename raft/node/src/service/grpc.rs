@@ -41,7 +41,7 @@ impl PeerService {
 
     fn hello_before_raft(&self, request: &pb::HelloRequest) -> Result<pb::HelloResponse, Status> {
         let answer = match self.gate.reply().ok_or_else(not_started)? {
-            Reply::Empty(birth) => pb::HelloResponse { birth, ..pb::HelloResponse::default() },
+            Reply::Empty(birth) => pb::HelloResponse { birth: birth.get(), ..pb::HelloResponse::default() },
             _ => pb::HelloResponse { begun: true, has_lost_log: true, ..pb::HelloResponse::default() },
         };
         if request.from != 0 && !self.config.is_first_member(request.from) {

@@ -218,7 +218,8 @@ impl PeerHandlers {
     pub(crate) fn hello(&self, request: &pb::HelloRequest, caller: Option<&PeerIdentity>) -> pb::HelloResponse {
         let (from, addresses) = (request.from, &self.admin.peers.addresses);
         let (id, removed) = (self.headers().id, self.headers().removed_ids.contains(from));
-        if caller.is_some_and(|caller| !caller.validity.is_valid()) {
+        if let Some(caller) = caller.filter(|caller| !caller.validity.is_valid()) {
+            self.headers().revocations.hear_return(&caller.certificate, from);
             // Enough for a removed master to end, or to ask for an id and be told why it gets none.
             return pb::HelloResponse { formed: true, begun: true, removed, id, ..pb::HelloResponse::default() };
         }
@@ -244,7 +245,7 @@ impl PeerHandlers {
         if from != 0 && from != id && !removed && membership.get_node(&from).is_none() {
             self.append.member.gate.record_caller(&request.peer_address);
         }
-        let masters = facts::masters(membership, id, addresses).into_iter().filter(|(master, _)| *master != from);
+        let masters = facts::masters(membership, id, addresses).into_iter().filter(|(master, _)| master.get() != from);
         let is_committed = metrics.committed_membership_config.membership().nodes().next().is_some();
         pb::HelloResponse {
             birth: self.birth,
@@ -258,7 +259,7 @@ impl PeerHandlers {
             stored_by: Some(convert::ballot_to_pb(stored.leader)),
             vote: Some(convert::vote_to_pb(&metrics.vote)),
             last: self.raft().data_metrics().borrow_watched().last_log.as_ref().map(convert::log_id_to_pb),
-            masters: masters.map(|(id, address)| pb::PeerAddress { id, address }).collect(),
+            masters: masters.map(|(id, address)| pb::PeerAddress { id: id.get(), address }).collect(),
             founder_birth: self.headers().founder_birth(from),
             id,
             names: membership.nodes().map(|(id, known)| pb::MemberName { id: *id, name: known.name.clone() }).collect(),

@@ -77,9 +77,10 @@ impl Link {
             attempts.push(async {
                 if let Some(faults) = &faults {
                     std::future::poll_fn(|context| faults.poll_link(ends.from, ends.to, ends.carries_entries, context))
-                        .await;
+                        .await?;
                 }
-                TcpStream::connect(addresses).await
+                let begun = Instant::now();
+                TcpStream::connect(addresses).await.inspect(|_| timeouts.record_dial(begun.elapsed()))
             });
             if let Ok(Some(stream)) = timeout(DIAL_EVERY, attempts.next()).await {
                 let stream = stream?;
@@ -89,7 +90,7 @@ impl Link {
                     stream,
                     faults: faults.clone(),
                     ends,
-                    timeouts,
+                    timeouts: timeouts.clone(),
                     drained_at: now,
                     user_timeout: Duration::ZERO,
                     keep_until: now,
@@ -125,10 +126,10 @@ impl Link {
     }
 
     /// Pending while the link is cut.
-    fn poll_link(&self, context: &Context<'_>) -> Poll<()> {
+    fn poll_link(&self, context: &Context<'_>) -> Poll<io::Result<()>> {
         match &self.faults {
             Some(faults) => faults.poll_link(self.ends.from, self.ends.to, self.ends.carries_entries, context),
-            None => Poll::Ready(()),
+            None => Poll::Ready(Ok(())),
         }
     }
 }
@@ -139,7 +140,7 @@ impl AsyncRead for Link {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        std::task::ready!(self.poll_link(context));
+        std::task::ready!(self.poll_link(context))?;
         if !self.held.is_empty() {
             let taken = self.held.len().min(buffer.remaining());
             buffer.put_slice(&self.held[..taken]);
@@ -168,7 +169,7 @@ impl AsyncWrite for Link {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        std::task::ready!(self.poll_link(context));
+        std::task::ready!(self.poll_link(context))?;
         let written = Pin::new(&mut self.stream).poll_write_vectored(context, parts)?;
         // A full buffer counts as the largest backlog.
         self.adjust_timeout(if let Poll::Ready(bytes) = written { bytes } else { usize::MAX })?;
@@ -176,12 +177,12 @@ impl AsyncWrite for Link {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        std::task::ready!(self.poll_link(context));
+        std::task::ready!(self.poll_link(context))?;
         Pin::new(&mut self.stream).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        std::task::ready!(self.poll_link(context));
+        std::task::ready!(self.poll_link(context))?;
         Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }

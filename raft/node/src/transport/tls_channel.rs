@@ -57,6 +57,11 @@ impl TlsChannel {
         Ok(response.map(Body::new))
     }
 
+    /// Whether the latest attempt to connect is under way or has failed.
+    pub(crate) fn is_down(&self) -> bool {
+        self.last.lock().as_ref().is_some_and(|attempt| attempt.peek().is_none_or(Result::is_err))
+    }
+
     fn attempt(&self) -> Attempt {
         let mut last = self.last.lock();
         last.take_if(|last| last.peek().is_some_and(|ended| ended.as_ref().map_or(true, Connection::is_closed)));

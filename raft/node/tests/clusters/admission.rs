@@ -29,7 +29,7 @@ async fn grow_and_put_back(cluster: &mut Cluster) -> MemberList {
         cluster.kill(id).await;
     }
     copy_folder(&data.with_extension("copy"), &data);
-    MemberList { peers: [2, 3].map(|id| cluster.config(id).peer_address).into(), stored }
+    MemberList { peers: [2, 3].map(|id| cluster.config(id).peer_address).into(), stored, forbids_founding: false }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -73,6 +73,7 @@ async fn a_diverged_member_is_fenced_within_a_second_and_rebuilt() {
         let again = cluster.start_one(victim).await;
         assert_eq!(again.id(), 4, "it rejoins under a new id");
         assert!(sees(&again, "left-out").await);
+        assert!(cluster.config(victim).data_dir.join(format!("diverged-{victim}/log")).exists(), "its copy is kept");
         let mut status = again.status();
         let votes = status.wait_for(|s| s.members.iter().any(|m| m.id == 4 && m.voter));
         tokio::time::timeout(TIMEOUT, votes).await.expect("in time").expect("a status");

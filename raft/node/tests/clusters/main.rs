@@ -13,6 +13,7 @@ mod leases;
 mod members;
 mod outcomes;
 mod protocol;
+mod reach;
 mod relocation;
 mod replication;
 mod restore;

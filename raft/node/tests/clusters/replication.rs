@@ -319,6 +319,21 @@ async fn history_is_compacted_by_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn history_is_compacted_though_no_process_lives_a_period() {
+    let mut cluster = Cluster::new(1);
+    cluster.compaction.every = Duration::from_secs(3);
+    cluster.compaction.keep = Duration::from_secs(3);
+    let deadline = Instant::now() + TIMEOUT;
+    while cluster.start_one(1).await.snapshot().compacted() == 0 {
+        assert!(Instant::now() < deadline, "nothing is compacted");
+        for _ in 0..10 {
+            cluster.create_one(1).await;
+        }
+        cluster.stop(1).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proposal_beyond_the_limit_is_refused() {
     let mut cluster = Cluster::new(1);
     cluster.limits.proposal_bytes = 100;

@@ -114,7 +114,7 @@ async fn a_majority_that_went_back_does_not_start_and_keeps_its_data() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restored_member_does_not_vote_while_its_witness_is_away() {
+async fn a_restored_member_that_starts_isolated_hears_its_witness() {
     let (mut cluster, exits) = Cluster::new_with_exits(3);
     cluster.start_all().await;
     let witness = cluster.leader().await;
@@ -124,10 +124,13 @@ async fn a_restored_member_does_not_vote_while_its_witness_is_away() {
     cluster.stop(lagging).await;
     let copy = copy_and_write_more(&mut cluster, victim).await;
     copy_folder(&copy, &cluster.config(victim).data_dir);
-    for id in [victim, lagging] {
-        cluster.faults.cut(witness, id);
-        cluster.start_one(id).await;
+    cluster.faults.cut(witness, lagging);
+    cluster.start_one(lagging).await;
+    for other in [witness, lagging] {
+        cluster.faults.cut(victim, other);
     }
+    cluster.start_one(victim).await;
+    // Longer than the wait for witnesses, which must not pass in isolation.
     let elected = tokio::time::timeout(Duration::from_secs(2), cluster.leader_other_than(witness)).await;
     assert!(elected.is_err(), "{elected:?} leads without the acknowledged writes");
     cluster.faults.heal();

@@ -118,7 +118,9 @@ fn is_record(id: &str) -> bool {
 mod tests {
     use super::*;
     use crate::cluster_metadata::setting::SettingRecord;
-    use crate::{BackupTimeline, ClusterSetting, EtcdAlarm, Lineage, LineageRecord, Revocation, RevocationKind};
+    use crate::{
+        BackupTimeline, ClusterSetting, EtcdAlarm, Lineage, LineageRecord, RevisionTimes, Revocation, RevocationKind,
+    };
 
     #[track_caller]
     fn check<R: MetadataRecord + PartialEq + std::fmt::Debug>(record: R, id: &str, name: Option<&str>) {
@@ -137,6 +139,11 @@ mod tests {
         check(SettingRecord { setting: ClusterSetting::FeatureLevel, value: 9 }, "setting/feature-level", Some("9"));
         check(SettingRecord { setting: ClusterSetting::VoterMemory, value: 80 }, "setting/voter-memory", Some("80"));
         check(BackupTimeline(0xabc), "setting/backup-timeline", Some("00000abc"));
+        check(
+            RevisionTimes { expired: 3, samples: vec![(5, 70), (9, 80)] },
+            "cluster/revision-times",
+            Some("3 5@70 9@80"),
+        );
         check(EtcdAlarm { member_id: 12, name: "NOSPACE".to_owned() }, "etcd-alarm/12/NOSPACE", None);
 
         let restored = LineageRecord { lineage: Lineage::from_ids(&[11, 10]).unwrap(), drawn_by: None };

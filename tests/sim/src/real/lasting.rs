@@ -250,7 +250,7 @@ impl ProgressCheck<'_> {
 }
 
 /// Writes a value of this size that does not compress.
-fn put(bytes: u64) -> Command {
+pub(super) fn put(bytes: u64) -> Command {
     let mut rng = Rng::new(bytes);
     let value: Bytes = (0..bytes.div_ceil(8)).flat_map(|_| rng.draw().to_le_bytes()).collect();
     let put = Put { key: Bytes::from_static(b"lasting"), value: Some(value), lease: Some(0), want_previous: false };

@@ -157,6 +157,7 @@ impl Process {
         let (disk, files, crash_points) = (machine.disk.clone(), machine.files.clone(), machine.crash_points.clone());
         let environment = SimulatedEnvironment { process: id, folder, disk, files, crash_points, network, changes };
         let hooks = Hooks {
+            lacks_data: Default::default(),
             faults: Some(machine.faults.clone()),
             environment: Some(Arc::new(environment)),
             exit: Exit::with(move |why| {

@@ -11,6 +11,7 @@ pub mod directory_copy;
 pub mod disk;
 pub mod disk_loss;
 pub mod environment;
+pub mod failover;
 pub mod faults;
 pub mod lasting;
 pub mod log_writer;

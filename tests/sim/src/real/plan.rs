@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use raft_node::{Autopilot, Compaction, Limits, Timing};
 
+use super::failover::Outage;
 use super::lasting::Conditions;
 use super::settings::Settings;
 use super::{disk_loss, faults, scripts};
@@ -26,6 +27,8 @@ pub struct Plan {
     pub length_us: u64,
     /// Progress under these conditions is checked before faults and workloads begin.
     pub lasting: Option<Conditions>,
+    /// This outage is timed before faults and workloads begin.
+    pub outage: Option<Outage>,
     /// Whether the faults are rows of [`disk_loss::faults::ALL`], in place of [`faults::ALL`].
     pub loses_disks: bool,
 }
@@ -70,7 +73,15 @@ impl Plan {
             drift_ppm: if rng.permille(300) { rng.between(0, 100_000) } else { 0 },
         };
         let workloads = workloads::draw(&mut rng.fork(1), |_| true);
-        let mut plan = Self { settings, faults: Vec::new(), workloads, length_us, lasting: None, loses_disks: false };
+        let mut plan = Self {
+            settings,
+            faults: Vec::new(),
+            workloads,
+            length_us,
+            lasting: None,
+            outage: None,
+            loses_disks: false,
+        };
         plan.draw_faults(&mut rng.fork(2));
         let mut script_rng = rng.fork(3);
         let script = scripts::ALL.iter().find(|script| match &overrides.script {

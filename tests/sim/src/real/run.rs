@@ -9,13 +9,16 @@ use crate::workloads;
 
 /// Runs a plan.
 pub fn run(plan: Plan) -> WorldResult {
-    let Plan { settings, faults, workloads, length_us, lasting, loses_disks } = plan;
+    let Plan { settings, faults, workloads, length_us, lasting, outage, loses_disks } = plan;
     let mut world = World::new(settings, workloads::need_managers(&workloads));
     if loses_disks {
         return simulate(DiskLossWorld::new(world, &faults, length_us), settings.seed, &workloads, length_us);
     }
     if let Some(conditions) = lasting {
         conditions.check_progress(&mut world);
+    }
+    if let Some(outage) = outage {
+        outage.check_time(&mut world);
     }
     let start_us = world.now_us();
     let length_us = start_us + length_us;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::plan::Plan;
-use super::{disk_loss, faults, lasting};
+use super::{disk_loss, failover, faults, lasting};
 use crate::common::fault::ScheduledFault;
 use crate::common::rng::Rng;
 use crate::workloads;
@@ -26,6 +26,7 @@ pub static ALL: &[Script] = &[
     // Its worlds are ten times as long as others, so it runs only when it is named.
     Script { name: "lasting", chance_permille: 0, draw: lasting::draw },
     Script { name: "disk-loss", chance_permille: 100, draw: disk_loss },
+    Script { name: "failover", chance_permille: 0, draw: failover::draw },
 ];
 
 /// One member is down until it needs a snapshot, is killed while it installs it, and leads when members join that need one.

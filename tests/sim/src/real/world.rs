@@ -193,6 +193,7 @@ impl World {
         let member_list = raft_node::MemberList {
             peers: machine.member_list.iter().copied().map(address).collect(),
             stored: machine.listed_position(),
+            forbids_founding: false,
         };
         let mut timing = self.settings.timing;
         if self.settings.members == 1 && machine.is_first && machine.starts > 1 {
@@ -406,10 +407,8 @@ impl World {
         let process_id = process.id;
         if let Some(why) = process.exit_reason() {
             let is_rightly_fenced = machine.is_fenced() && (machine.is_damaged || !machine.has_log());
-            // A leader whose disk hangs for long exits.
-            let allowed = is_rightly_fenced || why.contains("has not finished a write");
             self.crash(id, false);
-            if !allowed {
+            if !is_rightly_fenced {
                 self.monitor.report(process_id, "members live on", why);
             }
         } else if !machine.is_witness && self.status(id).is_some_and(|status| status.removed) {

@@ -172,6 +172,30 @@ async fn a_master_that_was_away_follows_one_that_came_back() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_master_that_was_away_elects_one_that_came_back() -> Result<()> {
+    let cluster = Cluster::up(5, 0)?;
+    cluster.ctl(&["transfer", "m2"])?;
+    let m5 = PeerPort::of(&cluster, 4).await?;
+    remove(&cluster, "m5").await?;
+    remove(&cluster, "m4").await?;
+    all_vote(&cluster, 3).await?;
+    refused(&cluster, 0, "m5/tls/peer").await?;
+    cluster.local(&["stop", "m1"])?;
+
+    // m5 returns with its old certificate, and takes the place of m3.
+    let _m5 = Joiner::start(&cluster, 4, m5.address, &token(&cluster, &[])?)?;
+    eventually("m5 serves", async || Ok(cluster.standing(4).await?["ready"] == true)).await?;
+    remove(&cluster, "m3").await?;
+    all_vote(&cluster, 3).await?;
+    assert_eq!(code(&cluster, 4, "admin", "/api/v1/namespaces").await?, 200);
+
+    cluster.kill("m2")?;
+    cluster.start("m1")?;
+    assert_eq!(code(&cluster, 0, "admin", "/api/v1/namespaces").await?, 200);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn revocations_and_certificates_outlast_a_rolling_upgrade() -> Result<()> {
     for release in Build::releases() {
         // Below the level that enforces revocations, whichever the release has.

@@ -15,8 +15,8 @@ use crate::simulation::SimulatedWorld;
 
 /// How long a member may be ready without serving: about three times what it takes to notice a lost quorum.
 const READY_LIMIT_US: u64 = 10_000_000;
-/// How long a majority may take: a slow start, ten seconds of waiting for a silent witness, and elections after their longest back-off.
-const MAJORITY_LIMIT_US: u64 = 20_000_000;
+/// How long a majority may take: a slow start, a second of waiting for a silent witness, and elections after their longest back-off.
+const MAJORITY_LIMIT_US: u64 = 10_000_000;
 /// The deadline of a probe: many round trips on the slowest link.
 const PROBE_LIMIT_US: u64 = 1_000_000;
 /// The pause between two probes of a member that serves. It keeps them cheaper than heartbeats.

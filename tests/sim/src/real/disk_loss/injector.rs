@@ -15,10 +15,10 @@ use crate::real::world::World;
 /// The file in a data directory that names its member.
 pub(super) const IDENTITY: &str = "identity";
 /// A restored member reaches its witness this long after its start at the latest. With a fast clock and a connection that has
-/// to time out first, that is within the promised ten seconds.
-const WITNESS_SILENT_US: u64 = 7_000_000;
-/// A witness may fail when the restored member has run this long: well past those ten seconds.
-const WITNESS_NEEDED_US: u64 = 14_000_000;
+/// to time out first, that is within the promised second.
+const WITNESS_SILENT_US: u64 = 300_000;
+/// A witness may fail when the restored member has run this long: well past a slow start and that second.
+const WITNESS_NEEDED_US: u64 = 6_000_000;
 /// A damaged member that keeps its id is sound when it has been up to date for this long: two consistency checks.
 const REPAIRED_AFTER_US: u64 = 2_000_000;
 

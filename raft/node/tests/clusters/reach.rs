@@ -1,0 +1,60 @@
+//! Leaders that followers hear and cannot connect to.
+
+use std::time::Instant;
+
+use raft_node::Timing;
+use raft_state::store::Store;
+use tokio::time::timeout;
+
+use crate::cluster::{Cluster, TIMEOUT, sees};
+use crate::durations::{SEVERAL_ELECTIONS, start_steady};
+
+async fn assert_term_lasts(cluster: &Cluster, leader: u64) {
+    let mut status = cluster.node(leader).status();
+    let term = status.borrow().term;
+    assert!(timeout(SEVERAL_ELECTIONS, status.wait_for(|now| now.term != term)).await.is_err(), "leadership flaps");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_behind_a_closed_port_hands_over_once() {
+    let cluster = start_steady().await;
+    let closed = cluster.leader().await;
+    let others = || (1..=3).filter(move |id| *id != closed);
+    others().for_each(|other| cluster.faults.block(other, closed));
+    for other in others() {
+        let name = cluster.create_one(other).await;
+        assert!(sees(cluster.node(other), &name).await);
+    }
+    assert_term_lasts(&cluster, cluster.leader_other_than(closed).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_priority_does_not_move_leadership_out_of_reach() {
+    let mut cluster = Cluster::new(3);
+    let timing =
+        |leader_priority| Timing { leader_priority, election: Some(SEVERAL_ELECTIONS / 4), ..Timing::default() };
+    cluster.timings = [100, 200, 100].map(timing).into();
+    cluster.start_all().await;
+    cluster.settle().await;
+    cluster.stop(3).await;
+    cluster.faults.block(3, 2);
+    cluster.start_one(3).await;
+    cluster.create_one(3).await;
+    cluster.node(1).transfer(1, Instant::now() + TIMEOUT).await.unwrap();
+    assert_term_lasts(&cluster, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_without_a_better_successor_stays_and_says_why() {
+    let mut cluster = start_steady().await;
+    cluster.settle().await;
+    let leader = cluster.leader().await;
+    let follower = leader % 3 + 1;
+    cluster.kill(follower % 3 + 1).await;
+    cluster.faults.block(follower, leader);
+    assert_term_lasts(&cluster, leader).await;
+
+    cluster.create_one(leader).await;
+    let status = cluster.node(leader).cluster_status(Instant::now() + TIMEOUT).await.unwrap();
+    assert!(status.members[follower as usize - 1].note.contains("cannot connect to the leader"), "{status:?}");
+}
