@@ -49,18 +49,18 @@ pub(crate) async fn close_to_etcd(mut status: watch::Receiver<StoreStatus>, data
     }
 }
 
-/// While this member leads, compacts all but the last `kept` revisions.
+/// While this member leads, compacts all but the last `kept` revisions. It begins at once, because it may not lead for long.
 pub(crate) async fn compact_by_revision(node: Arc<Node>, kept: u64) {
-    loop {
-        sleep(COMPACT_EVERY).await;
+    let mut status = node.status();
+    while status.wait_for(|status| status.leads && status.ready).await.is_ok() {
         let scalars = *node.snapshot().scalars();
         let revision = scalars.revision.saturating_sub(kept);
-        let is_due = node.status().borrow().leads && revision > scalars.compacted;
-        if is_due
+        if revision > scalars.compacted
             && let Err(error) = node.propose(vec![Command::Compact { revision }], Instant::now() + COMPACT_EVERY).await
         {
             tracing::warn!(%error, "compaction failed");
         }
+        sleep(COMPACT_EVERY).await;
     }
 }
 

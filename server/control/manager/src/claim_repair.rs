@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api_rest::bootstrap;
 use bytes::Bytes;
-use raft_state::{Action, Command, Expect, ObjectCommand};
+use raft_state::{Action, Command, Expect, ObjectCommand, RevisionTimes, Snapshot};
 
 use super::Options;
 use super::executor::{Executor, REQUEST_TIMEOUT};
@@ -15,18 +15,31 @@ use super::executor::{Executor, REQUEST_TIMEOUT};
 /// [`REQUEST_TIMEOUT`] at most.
 const CLAIM_GRACE: Duration = Duration::from_secs(60);
 
-/// Releases the claims that had no Service a minute ago and have none now.
+/// Releases the claims that had no Service a minute ago and have none now. Those that are minutes old by their revision go at once,
+/// because this leader may not last a minute.
 pub(super) async fn release_orphaned_claims(options: Options, executor: Arc<Executor>) {
-    let candidates = bootstrap::orphaned_allocations(&options.store.snapshot());
-    if candidates.is_empty() {
+    let snapshot = options.store.snapshot();
+    let expired = snapshot.cluster_metadata().record::<RevisionTimes>().unwrap_or_default().expired;
+    let is_old = |key: &String| snapshot.get(key.as_bytes()).is_some_and(|entry| entry.mod_revision <= expired);
+    let (old, mut young): (Vec<_>, Vec<_>) = bootstrap::orphaned_allocations(&snapshot).into_iter().partition(is_old);
+    release(&options, &executor, snapshot, old).await;
+    if young.is_empty() {
         return;
     }
+
     options.runtime.sleep(CLAIM_GRACE).await;
     let snapshot = options.store.snapshot();
     let orphaned = bootstrap::orphaned_allocations(&snapshot);
-    let commands: Vec<Command> = candidates
+    young.retain(|key| orphaned.contains(key));
+    release(&options, &executor, snapshot, young).await;
+}
+
+async fn release(options: &Options, executor: &Executor, snapshot: Snapshot, claims: Vec<String>) {
+    if claims.is_empty() {
+        return;
+    }
+    let commands: Vec<Command> = claims
         .into_iter()
-        .filter(|key| orphaned.contains(key))
         .filter_map(|key| {
             let at = snapshot.get(key.as_bytes())?.mod_revision;
             Some(Command::Object(ObjectCommand {

@@ -18,6 +18,8 @@ use crate::{check, full, space};
 /// Where there is none yet, the first is made by a process of this age, or of one interval if that is shorter: a cluster that
 /// was made a moment ago holds nothing.
 const FIRST: Duration = Duration::from_secs(60);
+/// A cluster beyond this term is not new, and its processes may never reach that age.
+const NEW_CLUSTER_TERMS: u64 = 10;
 /// Pause after the first failure; twice as long after each that follows.
 const RETRY: Duration = Duration::from_secs(5);
 /// The longest pause, unless backups are made more often: a store that is away for an hour is not asked more than it can bear.
@@ -72,6 +74,7 @@ async fn first_pause(context: &BackupContext, first_due: Instant) -> Result<Dura
     context.status.set_stored(&all);
     Ok(match all.last() {
         Some(last) => time_until_due(last.taken_s, context.plan.every, context.plan.clock.now_s()),
+        None if context.store.status().borrow().term > NEW_CLUSTER_TERMS => Duration::ZERO,
         None => first_due.saturating_duration_since(Instant::now()),
     })
 }
