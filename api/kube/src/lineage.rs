@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// GET returns a master's [`LineageReport`]. POST tells the master of another cluster's.
 pub const PATH: &str = "/trireme/lineage";
 
-/// How long its cluster must not have served before a node leaves it for good: longer than an election or a master's restart, and
+/// How long its cluster must not have served before a node leaves it: longer than an election or a master's restart, and
 /// well below the time after which a Node is NotReady.
 const OUTAGE_MIN: Duration = Duration::from_secs(10);
 
@@ -20,6 +20,8 @@ pub struct LineageReport {
     pub id: Option<String>,
     /// The clusters that it was restored or recovered from, its parent first.
     pub ancestors: Vec<String>,
+    /// Whether it began empty, and so replaces no cluster. A restored one may know no ancestors either. False up to 0.4.0.
+    pub founded: bool,
     /// Whether this master serves.
     pub ready: bool,
 }
@@ -32,8 +34,10 @@ pub struct KnownClusters {
     pub own: Option<String>,
     /// The ancestors of that cluster.
     pub ancestors: Vec<String>,
-    /// The clusters that it has left, and their ancestors.
+    /// The clusters that a restore or a recovery has replaced.
     pub left: BTreeSet<String>,
+    /// The other clusters that it has left. Their data may come back.
+    pub absent: BTreeSet<String>,
 }
 
 /// What a node does with a master.
@@ -64,13 +68,17 @@ impl KnownClusters {
     }
 
     pub(crate) fn adopt(&mut self, master: &LineageReport) {
-        self.left.extend(std::mem::replace(&mut self.own, master.id.clone()));
+        let is_return = master.id.as_ref().is_some_and(|id| self.absent.remove(id));
+        self.absent.extend(std::mem::replace(&mut self.own, master.id.clone()));
+        if !master.founded && !is_return {
+            self.left.append(&mut self.absent);
+        }
         self.left.extend(std::mem::replace(&mut self.ancestors, master.ancestors.clone()));
     }
 
     /// The node's cluster, as news for another.
     pub(crate) fn report(&self) -> LineageReport {
-        LineageReport { id: self.own.clone(), ancestors: self.ancestors.clone(), ready: false }
+        LineageReport { id: self.own.clone(), ancestors: self.ancestors.clone(), ..LineageReport::default() }
     }
 }
 
@@ -79,14 +87,14 @@ mod tests {
     use super::ClusterChoice::{Adopt, Refuse, Stay, Use};
     use super::*;
 
-    /// Each letter is an id: the cluster's, then those of its ancestors.
+    /// Each letter is an id: the cluster's, then those of its ancestors. `a`, `e` and `f` began empty.
     fn master(letters: &str, ready: bool) -> LineageReport {
         let mut ids = letters.chars().map(String::from);
-        LineageReport { id: ids.next(), ancestors: ids.collect(), ready }
+        LineageReport { id: ids.next(), ancestors: ids.collect(), founded: ["a", "e", "f"].contains(&letters), ready }
     }
 
     #[test]
-    fn a_node_changes_cluster_only_forward_and_in_an_outage() {
+    fn a_node_moves_only_in_an_outage_and_to_no_replaced_cluster() {
         for (what, served, met, ready, outage_s, expected) in [
             ("the first cluster", &[][..], "a", true, 0, Adopt),
             ("a leftover master at the first start", &[], "a", false, 0, Use),
@@ -103,6 +111,12 @@ mod tests {
             ("an ancestor that it never served", &["cba"], "a", true, 99, Refuse),
             ("the first of two restores", &["a", "ba", "ca"], "ba", true, 99, Refuse),
             ("the ancestor of a cluster that it left", &["ba", "x"], "a", true, 99, Refuse),
+            ("a start without the data", &["a"], "e", true, 10, Adopt),
+            ("the data is back", &["a", "e", "f"], "a", true, 10, Adopt),
+            ("the data of a restored cluster is back", &["a", "ba", "e"], "ba", true, 10, Adopt),
+            ("the empty cluster was meant after all", &["ba", "e", "ba"], "e", true, 10, Adopt),
+            ("the old masters after an empty start", &["a", "ba", "e"], "a", true, 99, Refuse),
+            ("the data is back after a restore without lineage", &["a", "e", "x"], "a", true, 99, Refuse),
         ] {
             let mut known = KnownClusters::default();
             served.iter().for_each(|letters| known.adopt(&master(letters, true)));

@@ -41,6 +41,8 @@ impl Readiness for Probe {
 pub(crate) struct Backend {
     pub(crate) address: SocketAddr,
     pub(crate) ready: AtomicBool,
+    /// Whether its last probe failed slowly, as with a machine that is off.
+    is_silent: AtomicBool,
     pub(crate) connections: AtomicUsize,
     /// Connections relayed so far.
     pub(crate) carried: AtomicU64,
@@ -63,6 +65,7 @@ impl Backend {
         Arc::new(Self {
             address,
             ready,
+            is_silent: AtomicBool::new(false),
             connections,
             carried,
             gone,
@@ -78,6 +81,7 @@ impl Backend {
         while !self.gone.load(Ordering::Relaxed) {
             let begun = Instant::now();
             let ready = probe.is_ready().await;
+            self.is_silent.store(!ready && begun.elapsed() >= crate::CONNECT_LIMIT, Ordering::Relaxed);
             if self.ready.swap(ready, Ordering::Relaxed) != ready {
                 tracing::info!(master = %self.address, ready, "readiness changed");
             }
@@ -131,10 +135,16 @@ pub(crate) fn close_unready(backends: &[Arc<Backend>]) {
     }
 }
 
-/// The order in which to try the masters: ready ones first, then by load.
+/// The order in which to try the masters: ready ones first and silent ones last, then by load.
 pub(crate) fn order(backends: &[Arc<Backend>]) -> Vec<Arc<Backend>> {
     let mut order = backends.to_vec();
-    order.sort_by_key(|backend| (!backend.ready.load(Ordering::Relaxed), backend.connections.load(Ordering::Relaxed)));
+    order.sort_by_key(|backend| {
+        (
+            !backend.ready.load(Ordering::Relaxed),
+            backend.is_silent.load(Ordering::Relaxed),
+            backend.connections.load(Ordering::Relaxed),
+        )
+    });
     order
 }
 

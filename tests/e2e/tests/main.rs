@@ -48,6 +48,8 @@ mod locks;
 mod members;
 #[path = "operations/observe.rs"]
 mod observe;
+#[path = "operations/outages.rs"]
+mod outages;
 #[path = "operations/page.rs"]
 mod page;
 #[path = "store/recipes.rs"]

@@ -105,4 +105,4 @@ class Doctor(InstallationCase):
         self.machines.cut_power("m3")
         self.finds("m1", ("m3 does not serve", "start it"))
         self.machines.cut_power("m2")
-        self.finds("m1", ("(no master leads|cluster)", "start a majority"))
+        self.finds("m1", ("no master leads", "start or reconnect"))

@@ -6,6 +6,7 @@ pub mod doctor;
 pub mod health;
 pub mod keys;
 pub mod moment;
+mod outage;
 pub mod output;
 pub mod snapshot;
 pub mod top;

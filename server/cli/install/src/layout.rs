@@ -104,6 +104,11 @@ impl Installation {
         SocketAddr::new(self.address, API_PORT)
     }
 
+    /// The API at the cluster's virtual address, if it has one.
+    pub fn virtual_api(&self) -> Option<SocketAddr> {
+        Some((self.shared.virtual_address?, API_PORT).into())
+    }
+
     /// The master's log and state.
     pub fn data_dir(&self) -> PathBuf {
         path(&self.server_settings, "data-dir", STATE)

@@ -51,14 +51,22 @@ impl CatchUpGate {
         if matches!(opened, Ok(Ok(_))) {
             return None;
         }
-        let message = "this master is catching up with the others";
-        if !is_grpc {
-            return Some(Status::unavailable(message).into_response());
-        }
-        let mut refusal = tonic::Status::unavailable(message).into_http::<Body>();
-        refusal.headers_mut().insert("trireme-applied", http::HeaderValue::from_static("no"));
-        Some(refusal)
+        Some(refusal("this master is catching up with the others", is_grpc))
     }
+}
+
+/// Tells the client of a request to try again, or to try another master. Nothing was applied.
+pub fn unavailable(message: &'static str, request: &http::Request<Body>) -> Response {
+    refusal(message, trireme_net::is_grpc(request))
+}
+
+fn refusal(message: &'static str, is_grpc: bool) -> Response {
+    if !is_grpc {
+        return Status::unavailable(message).into_response();
+    }
+    let mut refusal = tonic::Status::unavailable(message).into_http::<Body>();
+    refusal.headers_mut().insert("trireme-applied", http::HeaderValue::from_static("no"));
+    refusal
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ use anyhow::{Context, Result};
 use api_rest::token::Issuer;
 use futures::future::BoxFuture;
 use futures::future::LocalBoxFuture;
-use raft_node::{Autopilot, Compaction, Limits, NodeConfig, PeerTls, Scrub, Timing};
+use raft_node::{Autopilot, Compaction, Hooks, Limits, NodeConfig, PeerTls, Scrub, Timing};
 use raft_state::store::{MemberKind, Store};
 use rustls::ServerConfig;
 use server_manager::selection::Selection;
@@ -72,6 +72,7 @@ use self::access::Access;
 use self::exit::ExitReason;
 use self::identity::MemberIdentity;
 use self::identity::member_list::MemberList;
+use self::identity::waiting_port::{self, WaitingPort};
 use self::tasks::Tasks;
 
 /// How long a master that leaves the cluster waits for the others to know it. They remove it without that, too.
@@ -145,9 +146,10 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
                  `trireme install --address NEW`. A clone of a master must not run"
             );
         }
-        let directory = args.member_list_dir.clone().unwrap_or_else(|| args.tls_dir.clone());
+        let directory = args.member_list_dir().to_owned();
+        let is_installed = args.tls_dir.with_file_name(trireme_backup::recovery::INSTALLATION).exists();
         let mut options = prepare(args).await?;
-        let member_list = MemberList::open(&directory, &mut options.node)?;
+        let member_list = MemberList::open(&directory, is_installed, &mut options.node)?;
         serve(options, Some(member_list), shutdown::on_signal()?).await
     })
 }
@@ -328,8 +330,15 @@ fn serve(
         let (data_dir, name) = (node.data_dir.clone(), node.name.clone());
         let certificates = Arc::new(ActiveCertificates::default());
         credentials.publish(&certificates);
+        let mut members = member_list.as_ref().map(MemberList::members).unwrap_or_default();
+        if members.is_empty() {
+            members.extend(node.initial_members.iter().cloned().map(Into::into));
+        }
+        let hooks = Hooks::default();
+        let port = WaitingPort { name: &name, members, files: &files, lacks_data: hooks.lacks_data.subscribe() };
+        let opening = port.beside(waiting_port::share(&api_listener), Box::pin(readiness::open_store(node, hooks)));
         let node = tokio::select! {
-            started = Box::pin(readiness::open_store(node)) => started?,
+            started = Box::pin(opening) => started?,
             () = shutdown::requested(&mut stop) => return Ok(()),
         };
         access.spawn_reloads();

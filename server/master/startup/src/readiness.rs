@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use raft_node::{Identity, Node, NodeConfig};
+use raft_node::{Hooks, Identity, Node, NodeConfig};
 use raft_state::store::Store;
 use trireme_operations::monitoring::memory_limit_bytes;
 use trireme_process::systemd;
@@ -13,12 +13,12 @@ use trireme_process::systemd;
 const LEADER_LIMIT: Duration = Duration::from_secs(2);
 
 /// Opens the store. The first masters of a cluster wait for each other.
-pub(super) async fn open_store(config: NodeConfig) -> Result<Arc<Node>> {
+pub(super) async fn open_store(config: NodeConfig, hooks: Hooks) -> Result<Arc<Node>> {
     let known = Identity::read(&config.data_dir)?.filter(|known| known.member != 0);
     if let Some(bytes) = memory_limit_bytes() {
         raft_node::set_memory_limit(bytes);
     }
-    let starting = Box::pin(Node::start(config));
+    let starting = Node::start_with(config, hooks);
     let started = match known {
         Some(_) => systemd::extending(starting).await,
         None => systemd::waiting_for_peers("waiting for the other masters", starting).await,

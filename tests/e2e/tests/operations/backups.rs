@@ -345,7 +345,7 @@ async fn backups_to_s3_upload_in_parts_and_resume_after_errors() -> Result<()> {
 }
 
 /// Reads a path at a master until the answer is as expected.
-async fn wait_for_answer(
+pub(crate) async fn wait_for_answer(
     cluster: &Cluster,
     index: usize,
     path: &str,

@@ -5,6 +5,7 @@ mod add_node;
 mod print;
 mod recover;
 mod remove_node;
+mod status;
 
 use std::time::Duration;
 
@@ -95,10 +96,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         let client = args.access.client(Duration::from_secs(args.timeout_s))?;
         let output = args.output;
         match args.command {
-            Command::Status => {
-                let status = client.cluster_status().await.context("getting the cluster's status")?;
-                print::status(output, &status)
-            }
+            Command::Status => Box::pin(status::run(&client, &args.access.kubernetes()?, output)).await,
             Command::Add { name, replica, ttl_s } => add(&client, output, name, replica, ttl_s).await,
             Command::AddNode { ttl_s } => add_node::run(args.access.kubernetes()?, output, ttl_s).await,
             Command::Promote { member } => {

@@ -6,6 +6,7 @@ use api_client::v1::cluster_member::Kind;
 use api_json::{Value, json};
 use trireme_process::say;
 
+use crate::outage::{MemberState, Outage};
 use crate::output::Output;
 
 /// Prints the members.
@@ -34,6 +35,39 @@ pub fn status(output: Output, status: &v1::ClusterStatusResponse) -> Result<()> 
         timing(status).unwrap_or_default()
     );
     Ok(())
+}
+
+/// Prints the members of a cluster without a leader. They have no roles, so that no script takes them for working voters.
+pub fn outage(output: Output, outage: &Outage<'_>) {
+    let members = outage.members.iter().map(|member| {
+        json!({
+            "id": member.id,
+            "name": member.name,
+            "state": MemberState::of(member).name(),
+            "voter": member.voter,
+            "apiAddress": member.api_address,
+            "peerAddress": member.peer_address,
+            "note": outage.describe(member),
+        })
+    });
+    let latest = outage.latest().map(|member| member.name.as_str());
+    if output.value(
+        &json!({"leader": 0, "members": members.collect::<Value>(), "latest": latest, "nextStep": outage.next_step()}),
+    ) {
+        return;
+    }
+
+    say!("{:<10}{:<6}{:<10}{:<22}{}", "NAME", "ID", "STATE", "API", "NOTE");
+    for member in outage.members {
+        let note = outage.describe(member).replace(char::is_control, " ");
+        say!(
+            "{:<10}{:<6}{:<10}{:<22}{note}",
+            member.name,
+            member.id,
+            MemberState::of(member).name(),
+            member.api_address
+        );
+    }
 }
 
 /// A line with the ranges of the members' measurements and timeouts; `None` when no member reports them.

@@ -22,6 +22,12 @@ pub async fn get(client: &Client, path: &str) -> Result<Value, Error> {
     timeout(ANSWER_LIMIT, client.get(path)).await.map_err(|_| Error::Broken(format!("no answer to {path}")))?
 }
 
+/// The cluster report, from any master.
+pub async fn get_report(access: &Options) -> Result<Value, Error> {
+    let answer = timeout(ANSWER_LIMIT, crate::outage::fetch_report(access)).await;
+    answer.map_err(|_| Error::Broken("no master answers".to_owned()))?
+}
+
 /// Asks one master, and no other in its place.
 pub async fn get_from(master: &str, access: &Options, path: &str) -> Result<Value, Error> {
     get(&Client::new(Options { endpoints: vec![master.to_owned()], ..access.clone() })?, path).await

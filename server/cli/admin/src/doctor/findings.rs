@@ -15,12 +15,18 @@ struct Finding {
 enum Outcome {
     Passed,
     Skipped,
+    Noted,
     Problem { advice: String },
 }
 
 impl Findings {
     pub fn problem(&mut self, topic: &'static str, text: impl Into<String>, advice: impl Into<String>) {
         self.0.push(Finding { topic, text: text.into(), outcome: Outcome::Problem { advice: advice.into() } });
+    }
+
+    /// Records a fact that explains a problem.
+    pub fn note(&mut self, topic: &'static str, text: String) {
+        self.0.push(Finding { topic, text, outcome: Outcome::Noted });
     }
 
     /// Records why a topic, or a part of it, was not checked.
@@ -49,6 +55,7 @@ impl fmt::Display for Findings {
             match outcome {
                 Outcome::Passed => writeln!(f, "ok       {topic:<13}{text}")?,
                 Outcome::Skipped => writeln!(f, "skipped  {topic:<13}{text}")?,
+                Outcome::Noted => writeln!(f, "note     {topic:<13}{text}")?,
                 Outcome::Problem { advice } => {
                     writeln!(f, "PROBLEM  {topic:<13}{text}\n{:22}To do: {}", "", plain(advice))?
                 }

@@ -2,12 +2,13 @@
 
 use api_kube::Options;
 use futures::future::join_all;
-use trireme_operations::monitoring::cluster::{self, ClusterReport};
+use trireme_operations::monitoring::cluster::{self, ClusterReport, MemberReport};
 use trireme_operations::monitoring::other_clusters::{ClusterRelation, OtherCluster};
 use trireme_process::clock::now_us;
 
 use super::access::{connect, get_from};
 use super::findings::Findings;
+use crate::outage::{MemberState, Outage};
 
 /// Certificates are renewed when a third of their time is left, so with a tenth the renewal has failed.
 const CERTIFICATE_PERCENT_MIN: i64 = 10;
@@ -17,22 +18,22 @@ pub const SKEW_MAX_MS: i64 = 2000;
 /// What follows from the masters' own reports.
 pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
     let reports: Vec<_> = cluster.members.iter().filter_map(|member| member.report.as_ref()).collect();
-    for member in cluster.members.iter().filter(|member| !member.report.as_ref().is_some_and(|it| it.ready)) {
-        let (name, why) = (&member.name, member.error.as_deref().unwrap_or("it has no leader, or is catching up"));
-        let advice =
-            format!("start it and open ports 2380 and 6443 between the masters, or `trireme cluster remove {name}`");
-        findings.problem("quorum", format!("{name} does not serve: {why}"), advice);
-    }
     for report in &reports {
         report.other_clusters.iter().for_each(|other| report_other_cluster(&report.name, other, findings));
     }
+    if let Some(outage) = Outage::of(cluster) {
+        for member in outage.members {
+            findings.note("quorum", format!("{} {}", member.name, outage.describe(member)));
+        }
+        return findings.problem("quorum", outage.summary(), outage.next_step());
+    }
+
+    for member in cluster.members.iter().filter(|member| !member.report.as_ref().is_some_and(|it| it.ready)) {
+        report_unready(member, findings);
+    }
     let voters = cluster.members.iter().filter(|member| member.voter).count();
     let Some(leader) = reports.iter().find(|report| report.leads) else {
-        return findings.problem(
-            "quorum",
-            "no master leads",
-            "start a majority of the voters, or see `trireme cluster recover`",
-        );
+        return findings.problem("quorum", "the leader does not answer", "run this again in a few seconds");
     };
     findings.otherwise(
         "quorum",
@@ -65,11 +66,11 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
         for it in &report.certificates {
             if (it.not_after - now_s) * 100 < (it.not_after - it.not_before) * CERTIFICATE_PERCENT_MIN {
                 let text = format!("{}.crt of {name} expires in {} days", it.name, (it.not_after - now_s) / 86_400);
-                findings.problem(
-                    "certificates",
-                    text,
-                    "a master with ca.key renews its own; else copy ca.key to it from another master",
-                );
+                let advice = match it.name.as_str() {
+                    "ca" => "run `trireme certs rotate-ca`",
+                    _ => "a master with ca.key renews its own; else copy ca.key to it from another master",
+                };
+                findings.problem("certificates", text, advice);
             }
         }
     }
@@ -78,6 +79,22 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
     let of_voters = cluster.members.iter().filter(|member| member.voter).filter_map(|member| member.report.as_ref());
     let followers: Vec<_> = of_voters.filter(|report| !report.leads).collect();
     super::backups::check(leader, &followers, now_s, findings);
+}
+
+/// A member that does not serve, while others do.
+fn report_unready(member: &MemberReport, findings: &mut Findings) {
+    let MemberReport { name, peer_address, api_address, .. } = member;
+    let advice = match MemberState::of(member) {
+        MemberState::Running => {
+            "open the peer ports between it and the leader in both directions, and read its log".to_owned()
+        }
+        MemberState::NoData => "it rejoins by itself; if this lasts, its log says why not".to_owned(),
+        MemberState::Silent => format!(
+            "start it, and open {peer_address} and {api_address} to the other masters. If it is gone for good: docs/operate/lost-master.md"
+        ),
+    };
+    let why = member.error.as_deref().unwrap_or("it is not connected with the leader, or is catching up");
+    findings.problem("quorum", format!("{name} does not serve: {why}"), advice);
 }
 
 fn report_other_cluster(master: &str, other: &OtherCluster, findings: &mut Findings) {
@@ -90,7 +107,7 @@ fn report_other_cluster(master: &str, other: &OtherCluster, findings: &mut Findi
         "lineage",
         format!("{master} has heard of {what}, from {}", other.source),
         "decide which cluster stays, and run `systemctl disable --now trireme-server` on the masters of the other. \
-         Nodes that have moved to it return only after `trireme agent --reset-lineage`",
+         Nodes that have moved to a restored cluster return only after `trireme agent --reset-lineage`",
     );
 }
 
@@ -100,9 +117,9 @@ pub async fn check_from_here(cluster: &ClusterReport, access: &Options, findings
         let before_ms = now_us() / 1000;
         let answer = get_from(&member.api_address, access, cluster::PATH).await;
         let report = answer.ok().and_then(|answer| api_json::from_value::<ClusterReport>(answer).ok());
-        let is_apart = report
-            .as_ref()
-            .is_some_and(|it| !it.members.is_empty() && it.members.iter().all(|it| it.id != cluster.asked));
+        let is_apart = report.as_ref().is_some_and(|it| {
+            cluster.asked != 0 && !it.members.is_empty() && it.members.iter().all(|it| it.id != cluster.asked)
+        });
         // The master has read its clock at some moment of the call.
         let skew_ms = report.map(|it| it.at_ms - it.at_ms.clamp(before_ms, before_ms.max(now_us() / 1000)));
         (member, is_apart, skew_ms, connect(&member.peer_address).await.is_ok())
@@ -150,7 +167,8 @@ mod tests {
         }}]});
         for (field, value, expected) in [
             ("term", json!(1), None),
-            ("leads", json!(false), Some("no master leads")),
+            ("leads", json!(false), Some("the leader does not answer")),
+            ("hearsQuorum", json!(false), Some("no master leads")),
             ("ready", json!(false), Some("m1 does not serve")),
             ("isStoreFull", json!(true), Some("the memory budget of m1")),
             ("writeRefusal", json!("disks are full"), Some("it refuses writes: disks are full")),

@@ -19,13 +19,14 @@ use api_kinds::path::items;
 use api_kube::{Client, Error, Options};
 use futures::future::LocalBoxFuture;
 use trireme_install::Installation;
-use trireme_operations::monitoring::cluster::{self, ClusterReport};
+use trireme_operations::monitoring::cluster::ClusterReport;
 use trireme_process::clock::now_us;
 use trireme_process::say;
 
 use self::access::get;
 use self::findings::Findings;
 use crate::kubeconfig::KubeconfigArgs;
+use crate::outage::Outage;
 
 /// `trireme doctor`
 #[derive(Debug, clap::Args)]
@@ -85,7 +86,7 @@ async fn check_cluster(
     let client = Client::new(access.clone())?;
     let own_master = installation.filter(|it| it.is_master);
     let own_node = installation.filter(|it| it.is_node);
-    let cluster = get(&client, cluster::PATH).await.and_then(|answer| {
+    let cluster = access::get_report(access).await.and_then(|answer| {
         reports.push(("masters.json", answer.clone()));
         api_json::from_value::<ClusterReport>(answer).map_err(|error| Error::Malformed(error.to_string()))
     });
@@ -93,7 +94,15 @@ async fn check_cluster(
         let member = cluster.iter().flat_map(|it| &it.members).find(|member| member.name == own.name);
         own_master::check_files(member.and_then(|it| it.report.as_ref()), findings);
     }
+    if let (Some(own), Err(_)) = (own_master, &cluster) {
+        own_master::check_data(own, findings);
+    }
     match &cluster {
+        Ok(cluster) if Outage::of(cluster).is_some() => {
+            masters::check(cluster, now_us() / 1_000_000, findings);
+            findings.skip("the rest", "it needs a quorum");
+            return Ok(());
+        }
         Ok(cluster) => {
             masters::check_from_here(cluster, access, findings).await;
             masters::check(cluster, now_us() / 1_000_000, findings);
@@ -102,7 +111,13 @@ async fn check_cluster(
         Err(error) => return Err(error.clone()),
     }
 
-    let list = get(&client, "/api/v1/nodes").await?;
+    let list = match get(&client, "/api/v1/nodes").await {
+        Err(error) if error.code() == 404 => {
+            findings.skip("the rest", "this cluster is a store without Kubernetes");
+            return Ok(());
+        }
+        list => list?,
+    };
     let all = items(&list, "items");
     // A node may not list them.
     let leases =
@@ -111,9 +126,6 @@ async fn check_cluster(
         nodes::check_own(own, all, findings);
     }
     nodes::check(all, items(&leases, "items"), now_us(), own_node.map(|it| it.name.as_str()), findings);
-    if let Some(own) = own_master {
-        own_master::check_origin(&client, &own.name, findings).await;
-    }
     if let Ok(cluster) = &cluster {
         configuration::check_binaries(&client, access, cluster, all, findings).await;
         configuration::check_manifests(&client, cluster, findings).await;

@@ -1,16 +1,12 @@
 //! Checks of the master on this machine: its files against what it runs with.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use api_kube::Client;
-use api_types::View;
-use api_types::core::Namespace;
-use trireme_install::{ETC, TLS};
+use raft_node::Identity;
+use trireme_install::{Installation, TLS};
 use trireme_operations::monitoring::report::MasterReport;
 use trireme_pki::keyring::Keyring;
 
-use super::access::get;
 use super::findings::Findings;
 
 /// `report` is `None` when the master does not answer.
@@ -36,20 +32,12 @@ pub fn check_files(report: Option<&MasterReport>, findings: &mut Findings) {
     }
 }
 
-/// Finds a master that lost its data and began a new cluster: that is younger than the installation, and has no record of it.
-pub async fn check_origin(client: &Client, name: &str, findings: &mut Findings) {
-    const SYSTEM: &str = "/api/v1/namespaces/kube-system";
-    let record = format!("{ETC}/installation.json");
-    let Ok(installed) = std::fs::metadata(&record) else { return };
-    let Ok(namespace) = get(client, SYSTEM).await else { return };
-    let created_us = Namespace::of(&namespace).metadata().creation_timestamp().us();
-    if created_us.is_some_and(|us| us / 1_000_000 > installed.mtime())
-        && get(client, &format!("{SYSTEM}/configmaps/trireme-installation")).await.is_err_and(|it| it.code() == 404)
-    {
-        let advice = format!(
-            "if other masters have the data, run `trireme cluster add --name {name}` there, and the command that it prints here. \
-             Otherwise restore a backup. To keep the new cluster, `touch {record}`"
-        );
-        findings.problem("data", format!("{name} has lost its data, and serves a new, empty cluster"), advice);
+/// Explains a master that does not answer because its data directory is empty.
+pub fn check_data(installation: &Installation, findings: &mut Findings) {
+    let data_dir = installation.data_dir();
+    if Identity::read(&data_dir).is_ok_and(|identity| identity.is_none_or(|it| it.member == 0)) {
+        let text = format!("{} has lost its data: {} holds no member", installation.name, data_dir.display());
+        let advice = "mount its disk, or start the other masters. If neither exists, restore a backup: docs/operate/lost-data-directory.md";
+        findings.problem("data", text, advice);
     }
 }

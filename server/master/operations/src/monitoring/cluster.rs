@@ -25,7 +25,7 @@ const ANSWER_LIMIT: Duration = Duration::from_millis(1500);
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterReport {
-    /// The id of the master that was asked.
+    /// The id of the master that was asked; 0 if it has none.
     pub asked: u64,
     /// Milliseconds since the epoch, by that master's clock.
     pub at_ms: i64,
@@ -49,12 +49,28 @@ pub struct MemberReport {
     pub etcd_url: String,
     /// Voter, or learner.
     pub voter: bool,
-    /// Its report; `None` when it does not answer.
+    /// Its report; `None` when it does not answer, or lacks its data.
     pub report: Option<MasterReport>,
-    /// Why it does not answer.
+    /// Why there is no report.
     pub error: Option<String>,
+    /// Whether it runs without usable data, and waits for a quorum to add it.
+    pub lacks_data: bool,
     /// Its history, when that was asked for.
     pub history: Option<HistoryReport>,
+}
+
+impl MemberReport {
+    pub(super) fn set_lacks_data(&mut self, why: Option<String>) {
+        self.lacks_data = true;
+        self.error = why;
+    }
+}
+
+impl From<Member> for MemberReport {
+    fn from(member: Member) -> Self {
+        let Member { id, name, peer_address, api_address, etcd_url, voter, .. } = member;
+        Self { id, name, peer_address, api_address, etcd_url, voter, ..Self::default() }
+    }
 }
 
 /// The query of [`PATH`].
@@ -71,20 +87,32 @@ pub(super) async fn serve(
     Query(asked): Query<ClusterQuery>,
 ) -> Json<ClusterReport> {
     let status = master.node.status().borrow().clone();
-    let members = join_all(status.members.into_iter().map(|member| report_of(&master, member, &asked))).await;
+    let mut members = join_all(status.members.into_iter().map(|member| report_of(&master, member, &asked))).await;
+    // Last, because the wait for silent members may have shown that there is no quorum.
+    if let Some(own) = members.iter_mut().find(|member| member.id == status.id) {
+        own.report = Some(master.report());
+    }
     Json(ClusterReport { asked: master.node.id(), at_ms: trireme_process::clock::now_us() / 1000, members })
 }
 
 async fn report_of(master: &MasterStatus, member: Member, asked: &ClusterQuery) -> MemberReport {
-    let Member { id, name, peer_address, api_address, etcd_url, voter, .. } = member;
-    let mut member = MemberReport { id, name, peer_address, api_address, etcd_url, voter, ..MemberReport::default() };
+    let id = member.id;
+    let mut member = MemberReport::from(member);
     if id == master.node.id() {
-        member.report = Some(master.report());
         member.history = asked.history_after_ms.map(|after| master.history.since(id, after));
         return member;
     }
+    ask(master.client(&member.api_address), member, asked).await
+}
+
+/// Adds another member's report, or why there is none.
+pub(super) async fn ask(
+    client: Result<Client, api_kube::Error>,
+    mut member: MemberReport,
+    asked: &ClusterQuery,
+) -> MemberReport {
     let asking = async {
-        let client = master.client(&member.api_address)?;
+        let client = client?;
         let report: MasterReport = get(&client, report::PATH).await?;
         let answer = match asked.history_after_ms {
             None => None,
@@ -93,6 +121,7 @@ async fn report_of(master: &MasterStatus, member: Member, asked: &ClusterQuery) 
         Ok::<_, api_kube::Error>((report, answer))
     };
     match tokio::time::timeout(ANSWER_LIMIT, asking).await {
+        Ok(Ok((report, _))) if report.lacks_data.is_some() => member.set_lacks_data(report.lacks_data),
         Ok(Ok((report, answer))) => (member.report, member.history) = (Some(report), answer),
         Ok(Err(error)) => member.error = Some(error.to_string()),
         Err(_) => member.error = Some(format!("no answer within {} ms", ANSWER_LIMIT.as_millis())),

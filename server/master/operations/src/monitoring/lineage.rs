@@ -11,7 +11,7 @@ use axum::extract::{Request, State};
 use axum::routing::get;
 use axum::{Json, Router};
 use futures::future::join_all;
-use raft_node::{MASTERS_GROUP, Node};
+use raft_node::{MASTERS_GROUP, Node, REVISION_BUMP};
 use raft_state::LineageRecord;
 use raft_state::store::Store;
 
@@ -36,7 +36,9 @@ fn own_report(node: &Node) -> Result<LineageReport, Status> {
     match metadata.lineage(node.cluster_id()) {
         Some(lineage) => {
             let ancestors = lineage.ancestors.iter().map(ToString::to_string).collect();
-            Ok(LineageReport { id: Some(lineage.id.to_string()), ancestors, ready: status.ready })
+            // Every restore raises the revision, also one from a backup without a lineage.
+            let founded = lineage.ancestors.is_empty() && snapshot.revision() < REVISION_BUMP;
+            Ok(LineageReport { id: Some(lineage.id.to_string()), ancestors, founded, ready: status.ready })
         }
         None if status.leads || metadata.record::<LineageRecord>().is_some() => {
             Err(Status::unavailable("this cluster has not stored its lineage yet"))

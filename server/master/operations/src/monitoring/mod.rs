@@ -13,6 +13,7 @@ pub mod report;
 mod sampler;
 mod store;
 mod store_usage;
+pub mod waiting;
 
 use std::sync::Arc;
 

@@ -89,7 +89,7 @@ mod tests {
     fn news_is_classified_by_ancestry_and_expires() {
         let report = |letters: &str| {
             let mut ids = letters.chars().map(String::from);
-            LineageReport { id: ids.next(), ancestors: ids.collect(), ready: true }
+            LineageReport { id: ids.next(), ancestors: ids.collect(), ..LineageReport::default() }
         };
         for (other, expected) in [
             ("ba", None),

@@ -31,12 +31,19 @@ pub struct MasterReport {
     pub leads: bool,
     /// Whether it serves.
     pub ready: bool,
+    /// Whether it has heard of a quorum within two election timeouts. Releases up to 0.4.0 do not say.
+    pub hears_quorum: Option<bool>,
     /// The leader's id, as far as it knows.
     pub leader: Option<u64>,
     /// Raft term.
     pub term: u64,
     /// Last entry of its log.
     pub last_index: u64,
+    /// The term of that entry. Releases up to 0.4.0 do not say.
+    pub last_term: Option<u64>,
+    /// Why it has no usable data, while it waits for a quorum to add it. It then reports only this and its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lacks_data: Option<String>,
     /// Last entry that it knows to be committed.
     pub committed_index: u64,
     /// Highest log index applied.

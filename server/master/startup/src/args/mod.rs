@@ -184,6 +184,10 @@ fn client_url(text: &str) -> Result<String, &'static str> {
 }
 
 impl Args {
+    pub(crate) fn member_list_dir(&self) -> &std::path::Path {
+        self.member_list_dir.as_ref().unwrap_or(&self.tls_dir)
+    }
+
     /// The address that others use: of `--advertise-…`, else of this master's `--member`, else where it listens.
     fn address(&self, advertised: Option<&String>, of: impl Fn(&Member) -> &String, listen: SocketAddr) -> String {
         let first = self.members.iter().find(|m| m.0.name == self.name).map(|m| of(&m.0));

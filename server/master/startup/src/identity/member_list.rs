@@ -11,7 +11,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use api_json::{Value, json};
 use raft_node::{Ballot, Identity, Node, NodeConfig, Position};
-use raft_state::store::Store;
+use raft_state::store::{Member, Store};
+use trireme_operations::monitoring::cluster::MemberReport;
 
 /// The pause after a failed write: a full disk may have room again, and a read-only one must not fill the log.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
@@ -28,8 +29,10 @@ pub(crate) struct MemberList {
 
 impl MemberList {
     /// Reads the list, and adds what it says to the configuration.
-    pub(crate) fn open(directory: &Path, config: &mut NodeConfig) -> Result<Self> {
-        let path = directory.join(format!("{}.members", config.name.replace('/', "_")));
+    ///
+    /// Scripts start a new cluster by emptying the data directories. On an installed machine that is a missing disk.
+    pub(crate) fn open(directory: &Path, is_installed: bool, config: &mut NodeConfig) -> Result<Self> {
+        let path = path(directory, &config.name);
         // The store reports a damaged identity itself.
         let identity = Identity::read(&config.data_dir).ok().flatten();
         let has_id = identity.as_ref().is_some_and(|identity| identity.member != 0);
@@ -70,8 +73,13 @@ impl MemberList {
         cluster_id.clone_into(&mut config.cluster_id);
         config.member_list.peers = api_json::from_value(content["peers"].clone())?;
         config.member_list.stored = stored_position(&content, &owner(identity.as_ref()));
+        config.member_list.forbids_founding = is_installed;
         list.content = content;
         Ok(list)
+    }
+
+    pub(crate) fn members(&self) -> Vec<MemberReport> {
+        members(&self.content)
     }
 
     /// Keeps the file current for as long as the store runs.
@@ -87,8 +95,9 @@ impl MemberList {
                 "clusterId": node.cluster_id(),
                 "configuredClusterId": self.configured_id.as_str(),
                 "peers": peers,
+                "members": now.members.iter().map(member_value).collect::<Value>(),
                 "owner": owner.clone(),
-                "stored": {"term": stored.leader.term, "leader": stored.leader.candidate, "entries": stored.entries},
+                "stored": {"term": stored.leader.term, "leader": stored.leader.candidate_number(), "entries": stored.entries},
             });
             // A master that catches up passes through earlier memberships, which must not replace a later one.
             let is_current = now.ready && now.members.iter().any(|member| member.id == now.id);
@@ -111,6 +120,25 @@ impl MemberList {
     }
 }
 
+fn path(directory: &Path, name: &str) -> PathBuf {
+    directory.join(format!("{}.members", name.replace('/', "_")))
+}
+
+fn member_value(member: &Member) -> Value {
+    let Member { name, peer_address, api_address, .. } = member.clone();
+    json!({"id": member.id, "name": name, "peerAddress": peer_address, "apiAddress": api_address, "voter": member.voter})
+}
+
+/// Whom a master without data asks for `trireme cluster status`. Lists of releases up to 0.4.0 name nobody.
+fn members(content: &Value) -> Vec<MemberReport> {
+    api_json::from_value(content["members"].clone()).unwrap_or_default()
+}
+
+/// The same, for a master that does not know its cluster's id yet.
+pub(super) fn read_members(directory: &Path, name: &str) -> Vec<MemberReport> {
+    members(&read(&path(directory, name)).unwrap_or_default())
+}
+
 /// The data directory that a recorded position belongs to. Ids and births have 64 bits, which JSON's numbers may not.
 fn owner(identity: Option<&Identity>) -> Value {
     identity.map_or(Value::Null, |known| json!({"member": known.member.to_string(), "birth": known.birth.to_string()}))
@@ -122,7 +150,7 @@ fn stored_position(content: &Value, owner: &Value) -> Position {
         return Position::default();
     }
     let number = |name: &str| content["stored"][name].as_u64().unwrap_or(0);
-    Position { leader: Ballot { term: number("term"), candidate: number("leader") }, entries: number("entries") }
+    Position { leader: Ballot::new(number("term"), number("leader")), entries: number("entries") }
 }
 
 fn read(path: &Path) -> Result<Value> {

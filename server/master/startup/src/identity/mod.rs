@@ -2,11 +2,16 @@
 
 pub(super) mod clone;
 pub(super) mod member_list;
+pub(super) mod waiting_port;
 
 use anyhow::{Context, Result};
 use raft_node::Identity;
+use tokio::sync::watch;
+use trireme_https::https_server;
+use trireme_pki::credentials::CredentialFiles;
 use trireme_process::systemd;
 
+use self::waiting_port::WaitingPort;
 use crate::args::Args;
 
 /// Which member of which cluster this master is.
@@ -39,7 +44,14 @@ impl MemberIdentity {
             replica: args.replica,
             tls_dir: args.tls_dir.clone(),
         };
-        let joined = systemd::waiting_for_peers("waiting to join the cluster", trireme_join::run(&options)).await?;
+        let port = WaitingPort {
+            name: &args.name,
+            members: member_list::read_members(args.member_list_dir(), &args.name),
+            files: &CredentialFiles::in_folder(&args.tls_dir),
+            lacks_data: watch::channel(Some("its data directory is empty".to_owned())).1,
+        };
+        let joining = port.beside(https_server::bind(args.api_listen), trireme_join::run(&options));
+        let joined = systemd::waiting_for_peers("waiting to join the cluster", Box::pin(joining)).await?;
         Ok(Self { id: joined.id, cluster_id: joined.cluster_id })
     }
 }

@@ -1,0 +1,56 @@
+//! `trireme cluster status`: the leader's view of the members, or without a leader what the reachable masters know.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use api_client::{Client, v1};
+use api_kube::Options;
+use futures::future::{FutureExt, join};
+use tokio::time::{sleep, timeout};
+use trireme_operations::monitoring::cluster::ClusterReport;
+
+use super::print;
+use crate::outage::{Outage, fetch_report};
+use crate::output::Output;
+
+/// A leader on a LAN answers within this time, also after a failover. A master takes up to 1.5 s more to collect the reports.
+const LEADER_WAIT: Duration = Duration::from_millis(700);
+/// An outage is reported no sooner, because a majority that has just started needs up to two seconds.
+const ELECTION_WAIT: Duration = Duration::from_millis(2200);
+/// A voter that its leader has not heard for this long may be gone.
+const SILENT_MS: u64 = 1000;
+
+/// Prints the status. It fails without a leader.
+pub async fn run(client: &Client, access: &Options, output: Output) -> Result<()> {
+    let cluster = tokio::select! {
+        biased;
+        status = client.cluster_status() => {
+            let status = status.context("getting the cluster's status")?;
+            // A leader that has lost its quorum still answers.
+            let cluster = if has_quorum(&status) { None } else { timeout(ELECTION_WAIT, find_outage(access)).await.ok() };
+            let Some(cluster) = cluster else { return print::status(output, &status) };
+            cluster
+        }
+        (cluster, ()) = join(sleep(LEADER_WAIT).then(|()| find_outage(access)), sleep(ELECTION_WAIT)) => cluster,
+    };
+
+    let outage = Outage { members: &cluster.members };
+    print::outage(output, &outage);
+    bail!("{}. Next step: {}", outage.summary(), outage.next_step())
+}
+
+fn has_quorum(status: &v1::ClusterStatusResponse) -> bool {
+    let voters = || status.members.iter().filter(|member| member.voter);
+    voters().filter(|member| member.silent_ms < SILENT_MS).count() > voters().count() / 2
+}
+
+/// Asks until a report shows that no master leads.
+async fn find_outage(access: &Options) -> ClusterReport {
+    loop {
+        let report = fetch_report(access).await.ok().and_then(|report| api_json::from_value(report).ok());
+        if let Some(cluster) = report.filter(|cluster| Outage::of(cluster).is_some()) {
+            return cluster;
+        }
+        sleep(LEADER_WAIT).await;
+    }
+}
