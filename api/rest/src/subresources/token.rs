@@ -25,6 +25,10 @@ const GROUP: &str = "authentication.k8s.io";
 const DEFAULT_S: i64 = 3600;
 const SHORTEST_S: i64 = 600;
 const LONGEST_S: i64 = 1 << 32;
+/// The life that admission asks for in a pod's default token. As in kube-apiserver, this odd number marks a token to extend.
+const POD_DEFAULT_S: i64 = 3607;
+/// The life of an extended token: kube-apiserver's year.
+const EXTENDED_S: i64 = 365 * 86_400;
 
 pub(super) async fn serve(
     api: &Api,
@@ -53,6 +57,7 @@ pub(super) async fn serve(
         audiences: request.spec().audiences().to_vec(),
         issued_at_s: now_us / 1_000_000,
         expires_at_s: now_us / 1_000_000 + seconds,
+        warn_after_s: None,
         id: api.config.uid(),
         namespace: context.namespace.clone(),
         account,
@@ -61,6 +66,12 @@ pub(super) async fn serve(
         node: None,
     };
     bind(context, &snapshot, name, request.spec().bound_object_ref(), &mut claims)?;
+    // Some programs read their token only once. The response keeps the requested time, so that nodes still renew the file.
+    let is_for_api = claims.audiences.iter().all(|audience| own_audiences.contains(audience));
+    if seconds == POD_DEFAULT_S && claims.pod.is_some() && is_for_api {
+        claims.warn_after_s = Some(claims.expires_at_s);
+        claims.expires_at_s = claims.issued_at_s + EXTENDED_S;
+    }
     request.metadata_mut().set_creation_timestamp(Time::at(now_us));
     request.set_status(typed!(TokenRequestStatus {
         token: claims.sign(&*api.config.tokens),

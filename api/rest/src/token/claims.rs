@@ -21,6 +21,8 @@ pub(crate) struct Claims {
     pub(crate) issued_at_s: i64,
     /// Seconds since the epoch.
     pub(crate) expires_at_s: i64,
+    /// `warnafter`: when the holder should have replaced a token whose life was extended. Seconds since the epoch.
+    pub(crate) warn_after_s: Option<i64>,
     /// `jti`: the id of the token.
     pub(crate) id: String,
     pub(crate) namespace: String,
@@ -58,6 +60,9 @@ impl Claims {
                 bound.insert(name.to_owned(), json!({"name": of, "uid": uid}));
             }
         }
+        if let Some(at_s) = self.warn_after_s {
+            bound.insert("warnafter".to_owned(), at_s.into());
+        }
         json!({
             "aud": self.audiences, "exp": self.expires_at_s, "iat": self.issued_at_s, "iss": self.issuer, "jti": self.id,
             "kubernetes.io": bound, "nbf": self.issued_at_s, "sub": self.user(),
@@ -77,6 +82,7 @@ impl Claims {
             audiences: claims["aud"].as_array()?.iter().filter_map(text).collect(),
             issued_at_s: claims["nbf"].as_i64()?,
             expires_at_s: claims["exp"].as_i64()?,
+            warn_after_s: bound["warnafter"].as_i64(),
             id: text(&claims["jti"])?,
             namespace: text(&bound["namespace"])?,
             account: reference("serviceaccount")?,
@@ -100,6 +106,7 @@ mod tests {
             audiences: vec!["https://here".to_owned()],
             issued_at_s: 5,
             expires_at_s: 10,
+            warn_after_s: Some(7),
             id: "id".to_owned(),
             namespace: "default".to_owned(),
             account: reference("robot"),

@@ -101,6 +101,39 @@ async fn a_token_ends_with_what_it_is_bound_to() {
 }
 
 #[tokio::test]
+async fn only_a_pods_default_token_lasts_a_year() {
+    const API: &str = "https://kubernetes.default.svc.cluster.local";
+    const YEAR_S: i64 = 31_536_000;
+    let server = with_robot().await;
+    pod(&server, "p").await;
+    server.post("/api/v1/namespaces/default/secrets", &json!({"metadata": {"name": "p"}})).await.ok();
+    for (kind, asked_s, audiences, life_s) in [
+        (Some("Pod"), 3607, json!([]), YEAR_S),
+        (Some("Pod"), 3607, json!([API]), YEAR_S),
+        (Some("Pod"), 3607, json!([API, "vault"]), 3607),
+        (Some("Pod"), 3600, json!([]), 3600),
+        (Some("Pod"), 3608, json!([]), 3608),
+        (Some("Secret"), 3607, json!([]), 3607),
+        (None, 3607, json!([]), 3607),
+    ] {
+        let bound = kind.map(|kind| json!({"kind": kind, "apiVersion": "v1", "name": "p"}));
+        let spec = json!({"boundObjectRef": bound, "expirationSeconds": asked_s, "audiences": audiences});
+        let answer = server.post(&format!("{ACCOUNTS}/robot/token"), &json!({"spec": spec})).await.ok();
+        let token = answer["status"]["token"].as_str().unwrap();
+        let claims = claims(token);
+        let issued_s = claims["iat"].as_i64().unwrap();
+        assert_eq!(claims["exp"].as_i64(), Some(issued_s + life_s), "{spec}");
+        assert_eq!(claims["kubernetes.io"]["warnafter"].as_i64(), (life_s == YEAR_S).then_some(issued_s + asked_s));
+        assert!(user(&server, token).await.is_some());
+
+        // Nodes renew by these two.
+        assert_eq!(answer["spec"]["expirationSeconds"].as_i64(), Some(asked_s));
+        let reported_us = api_types::time::parse(answer["status"]["expirationTimestamp"].as_str().unwrap());
+        assert_eq!(reported_us, Some((issued_s + asked_s) * 1_000_000));
+    }
+}
+
+#[tokio::test]
 async fn a_token_that_cannot_be_checked_is_no_invalid_token() {
     let store = Solo::new();
     let follower = FollowerStore::of(store.clone());
