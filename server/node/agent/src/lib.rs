@@ -7,6 +7,7 @@ pub mod join;
 pub mod known_masters;
 pub mod kubelet_config;
 mod lineage_file;
+mod master_disk;
 pub mod network;
 mod port_clients;
 mod process_metrics;

@@ -67,6 +67,7 @@ pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::
         flags: flags.kubelet,
         client,
         cluster_dns: network.cluster_dns(),
+        master_disk: crate::master_disk::read,
         process_metrics: process_metrics::with_certificates(certificate_files),
     };
     let kubelet = Kubelet::start(options, tls).await?;

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Weak;
+use std::time::Instant;
 
 use anyhow::Result;
 use api_kube::Client;
@@ -51,6 +53,16 @@ pub struct Options {
     pub cluster_dns: Box<dyn Fn() -> Vec<IpAddr> + Send + Sync>,
     /// The metrics of the process, for the node's `/metrics`.
     pub process_metrics: Source,
+    /// Gives the disk of the master on this machine, if there is one.
+    pub master_disk: fn() -> Option<MasterDisk>,
+}
+
+/// The disk space that a master needs.
+pub struct MasterDisk {
+    /// Its `--data-dir`.
+    pub data_dir: PathBuf,
+    /// With less free space there, it refuses writes.
+    pub reserve_bytes: i64,
 }
 
 /// What other tasks contribute to the Node's status.
@@ -73,6 +85,7 @@ pub struct Context {
     pub client: Client,
     cluster_dns: Box<dyn Fn() -> Vec<IpAddr> + Send + Sync>,
     pub process_metrics: Source,
+    pub master_disk: fn() -> Option<MasterDisk>,
     pub runtime: Runtime,
     pub cgroups: Cgroups,
     pub events: Recorder,
@@ -94,6 +107,10 @@ pub struct Context {
     pub pull_records: PullRecords,
     /// Whether image archives that the agent found at its start are still being imported.
     pub awaits_archives: watch::Sender<bool>,
+    /// The ids of the images in the present archives. `None` while that is unknown, as with another runtime.
+    pub archived_images: Mutex<Option<BTreeSet<String>>>,
+    /// When each image was last used, or else first found, by its id. As in the kubelet, a restart forgets this.
+    pub image_uses: Mutex<BTreeMap<String, Instant>>,
     /// Notified when a container has started or ended. The runtime is then asked more often for a while.
     pub containers_changed: Notify,
 }
@@ -110,7 +127,7 @@ pub fn cgroups(flags: &Flags, runtime: &Runtime) -> Cgroups {
 
 impl Context {
     pub fn new(options: Options, runtime: Runtime, tasks: &mut JoinSet<()>) -> Result<Self> {
-        let Options { name, address, version, flags, client, cluster_dns, process_metrics } = options;
+        let Options { name, address, version, flags, client, cluster_dns, process_metrics, master_disk } = options;
         Ok(Self {
             address: address.to_string(),
             cgroups: cgroups(&flags, &runtime),
@@ -128,6 +145,8 @@ impl Context {
             credential_providers: Providers::load(&flags)?,
             pull_records: PullRecords::new(&flags.root_dir),
             awaits_archives: watch::Sender::new(flags.container_runtime_endpoint.is_none()),
+            archived_images: Mutex::default(),
+            image_uses: Mutex::default(),
             containers_changed: Notify::new(),
             name,
             version,
@@ -135,6 +154,7 @@ impl Context {
             client,
             cluster_dns,
             process_metrics,
+            master_disk,
             runtime,
         })
     }

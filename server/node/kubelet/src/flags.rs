@@ -12,6 +12,7 @@ use api_types::quantity::Quantity;
 use api_types::typed;
 use clap::ArgAction;
 use server_pod_planner::policy::pressure::{Monitor, Settings, Signal, Threshold};
+use server_pod_planner::policy::reclaim::IMAGE_THRESHOLD_PERCENT;
 use server_pod_planner::spec::cgroup_driver::CgroupDriver;
 use server_pod_planner::spec::swap::SwapBehavior;
 
@@ -116,14 +117,14 @@ pub struct Flags {
     #[arg(long, default_value_t = 300, value_name = "TIME", value_parser = api_duration::flag::seconds::<u32>)]
     pub eviction_pressure_transition_seconds: u32,
     /// Disk usage in percent above which unused images are removed.
-    #[arg(long, default_value_t = 85, value_parser = clap::value_parser!(u8).range(..=100))]
+    #[arg(long, default_value_t = IMAGE_THRESHOLD_PERCENT, value_parser = clap::value_parser!(u8).range(..=100))]
     pub image_gc_high_threshold: u8,
     /// How long to keep the data of deleted local volumes, for `trireme undo`.
     #[arg(long, default_value = "24h", value_name = "TIME", value_parser = api_duration::flag::duration)]
     pub keep_deleted_volumes: Duration,
-    /// Disk usage in percent above which deleted volumes are removed early, oldest first.
-    #[arg(long, default_value_t = 80, value_parser = clap::value_parser!(u8).range(..=100))]
-    pub deleted_volumes_high_threshold: u8,
+    /// Disk usage in percent above which deleted volumes are removed early, oldest first. [default: only in place of an eviction or a full master]
+    #[arg(long, value_parser = clap::value_parser!(u8).range(..=100))]
+    pub deleted_volumes_high_threshold: Option<u8>,
     /// A container's log is rotated at this size.
     #[arg(long, default_value = "10Mi", value_parser = quantity)]
     pub container_log_max_size: Quantity,

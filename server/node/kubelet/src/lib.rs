@@ -32,7 +32,7 @@ use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-pub use context::Options;
+pub use context::{MasterDisk, Options};
 pub use counters::LEASE_RENEWALS;
 pub use fence::keep_watchdogs;
 pub use fence::watchdog::run_if_called as run_watchdog;

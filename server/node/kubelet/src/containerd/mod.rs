@@ -4,6 +4,7 @@
 
 pub mod archives;
 mod extensions;
+mod image_ids;
 mod pause;
 mod process;
 
@@ -20,6 +21,7 @@ use tokio::net::UnixStream;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
+pub use self::pause::IMAGE as PAUSE_IMAGE;
 use crate::cri::Runtime;
 use crate::flags::{Flags, RUN_DIR};
 use crate::grpc;

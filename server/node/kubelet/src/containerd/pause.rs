@@ -9,7 +9,7 @@ pub const IMAGE: &str = "localhost/trireme/pause:1";
 
 const PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/pause"));
 /// The unit of the tar format.
-const BLOCK: usize = 512;
+pub const BLOCK: usize = 512;
 
 /// The image, as `docker save` would write it.
 pub fn archive() -> Vec<u8> {
@@ -28,7 +28,7 @@ pub fn archive() -> Vec<u8> {
     ])
 }
 
-fn tar(files: &[(&str, &[u8])]) -> Vec<u8> {
+pub fn tar(files: &[(&str, &[u8])]) -> Vec<u8> {
     let mut archive = Vec::new();
     for (name, content) in files {
         // Name, mode, user, group, size and time. The checksum follows, and counts as eight spaces.

@@ -94,6 +94,15 @@ pub fn disk(path: &Path) -> (Supply, Supply) {
         .unwrap_or_default()
 }
 
+/// Whether a removal in one directory frees space in the other.
+pub fn is_same_disk(one: &Path, other: &Path) -> bool {
+    /// More than is written between two measurements.
+    const TOLERANCE_BYTES: u64 = 1 << 20;
+    let [Ok(first), Ok(second)] = [one, other].map(rustix::fs::stat) else { return false };
+    // Subvolumes of btrfs and datasets of ZFS have devices of their own, and share their free space.
+    first.st_dev == second.st_dev || disk(one).0.available.abs_diff(disk(other).0.available) < TOLERANCE_BYTES
+}
+
 pub fn pids() -> Supply {
     let limit = |name| read(format!("/proc/sys/kernel/{name}")).parse::<i64>().unwrap_or(0);
     let used = read("/proc/loadavg").split([' ', '/']).nth(4).and_then(|tasks| tasks.parse().ok()).unwrap_or(0);

@@ -3,17 +3,18 @@
 //! The provisioner names each in an annotation of the Node, with the time of the deletion, and removes the annotation when the
 //! volume is created again. A folder stays where it is meanwhile. One that is in use when its time is over stays for good.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use api_types::core::Node;
 use api_types::{View, time, typed};
+use server_pod_planner::policy::reclaim::{Candidate, Class};
 
 use crate::context::Context;
 use crate::host::clock::now_us;
-use crate::host::{files, machine, mounts};
+use crate::host::{files, mounts};
 
 /// The prefix of the Node's annotations that name deleted volumes.
 const RELEASED: &str = "released.trireme.io/";
@@ -23,7 +24,7 @@ const MOST: usize = 256;
 /// When this process first saw each deletion. A volume's time must also be over by the monotonic clock, so that a wall clock
 /// that is ahead erases nothing. A restart of the agent keeps volumes longer, within the limits on their number and on the disk.
 #[derive(Default)]
-pub struct DeletionTimers(BTreeMap<(i64, String), Instant>);
+struct DeletionTimers(BTreeMap<(i64, String), Instant>);
 
 impl DeletionTimers {
     fn update(&mut self, node: &Node, now: Instant) {
@@ -38,55 +39,108 @@ impl DeletionTimers {
     fn is_oldest_expired(&self, node: &Node, now: Instant, now_us: i64, keep: Duration) -> bool {
         let deleted = deleted(node);
         let Some(&(at_us, name)) = deleted.first() else { return false };
-        let age = Duration::from_micros(now_us.saturating_sub(at_us).max(0).unsigned_abs());
         let waited = self.0.get(&(at_us, name.to_owned())).map_or(Duration::ZERO, |since| now - *since);
         // No deletion precedes its Node: an administrator has written that time, to free the space.
         let is_backdated = Some(at_us) < node.metadata().creation_timestamp().us();
-        deleted.len() > MOST || (age >= keep && (waited >= keep || is_backdated))
+        deleted.len() > MOST || (age(at_us, now_us) >= keep && (waited >= keep || is_backdated))
     }
 }
 
-/// Removes the folders that are too old or too many, or for which the disk has no room.
-pub async fn collect(context: &Context, timers: &mut DeletionTimers) -> Result<()> {
-    timers.update(&context.node(), Instant::now());
-    let flags = &context.flags;
-    let is_due = |node: &Node| {
-        let (disk, _) = machine::disk(&flags.local_volumes_dir());
-        let is_full =
-            disk.used().saturating_mul(100) > disk.capacity.saturating_mul(flags.deleted_volumes_high_threshold.into());
-        is_full || timers.is_oldest_expired(node, Instant::now(), now_us(), flags.keep_deleted_volumes)
-    };
-    while remove_oldest_if(context, &is_due).await? {}
-    Ok(())
+/// Erases deleted volumes, and removes their annotations.
+#[derive(Default)]
+pub struct DeletedVolumes {
+    timers: DeletionTimers,
+    /// Volumes that are dealt with, and still have their annotation: a master with a full disk refuses the write.
+    unreported: BTreeSet<String>,
 }
 
-/// Removes the oldest folder, however young it is. Tells whether there was one.
-pub async fn remove_oldest(context: &Context) -> Result<bool> {
-    remove_oldest_if(context, &|_| true).await
-}
-
-async fn remove_oldest_if(context: &Context, is_due: &(impl Fn(&Node) -> bool + Sync)) -> Result<bool> {
-    let due = |node: &Node| {
-        let (_, name) = *deleted(node).first()?;
-        is_due(node).then(|| name.to_owned())
-    };
-    if due(&context.node()).is_none() {
-        return Ok(false);
-    }
-    // The cached Node may not show yet that the volume is back.
-    let Some(name) = due(Node::of(&context.client.get(&context.node_path()).await?)) else { return Ok(false) };
-    let folders = files::list(&context.flags.local_volumes_dir());
-    if let Some(folder) = folders.into_iter().find(|folder| files::name(folder) == name) {
-        if is_in_use(context, &folder).await? {
-            tracing::warn!("the deleted volume {} is in use, so it stays until you remove it", folder.display());
-        } else {
-            tracing::info!("erasing the deleted volume {}", folder.display());
-            mounts::remove_tree(folder).await?;
+impl DeletedVolumes {
+    /// Erases the folders that are too old or too many.
+    pub async fn erase_expired(&mut self, context: &Context) -> Result<()> {
+        self.timers.update(&context.node(), Instant::now());
+        loop {
+            self.report(context).await?;
+            let keep = context.flags.keep_deleted_volumes;
+            let is_due = |node: &Node| self.timers.is_oldest_expired(node, Instant::now(), now_us(), keep);
+            if !is_due(&context.node()) {
+                return Ok(());
+            }
+            let node = current_node(context).await?;
+            if !is_due(&node) {
+                return Ok(());
+            }
+            let (_, name) = deleted(&node)[0];
+            if self.erase(context, name).await? {
+                tracing::info!("removed the deleted volume {name}: its time is over, or there are more than {MOST}");
+            }
         }
     }
-    let patch = typed!(Node { metadata: { annotations: { format!("{RELEASED}{name}") => null } } });
-    context.client.merge(&context.node_path(), patch.json()).await?;
-    Ok(true)
+
+    /// Erases a folder before its time, unless its volume is back. Tells whether it did.
+    pub async fn erase_early(&mut self, context: &Context, name: &str) -> Result<bool> {
+        if deleted(&current_node(context).await?).iter().all(|(_, deleted)| *deleted != name) {
+            return Ok(false);
+        }
+        let is_erased = self.erase(context, name).await?;
+        // `erase_expired` repeats it, and reports the error.
+        let _ = self.report(context).await;
+        Ok(is_erased)
+    }
+
+    async fn erase(&mut self, context: &Context, name: &str) -> Result<bool> {
+        let mut is_erased = false;
+        if let Some(folder) = folder(context, name) {
+            if is_in_use(context, &folder).await? {
+                tracing::warn!("the deleted volume {} is in use, so it stays until you remove it", folder.display());
+            } else {
+                mounts::remove_tree(folder).await?;
+                is_erased = true;
+            }
+        }
+        self.unreported.insert(name.to_owned());
+        Ok(is_erased)
+    }
+
+    async fn report(&mut self, context: &Context) -> Result<()> {
+        while let Some(name) = self.unreported.first() {
+            let patch = typed!(Node { metadata: { annotations: { format!("{RELEASED}{name}") => null } } });
+            context.client.merge(&context.node_path(), patch.json()).await?;
+            self.unreported.pop_first();
+        }
+        Ok(())
+    }
+}
+
+/// The deleted volumes, as candidates of the reclaimer.
+pub fn list(context: &Context) -> Vec<Candidate> {
+    let now_us = now_us();
+    let candidate = |(at_us, name): (i64, &str)| Candidate {
+        class: Class::DeletedVolume,
+        id: name.to_owned(),
+        name: name.to_owned(),
+        idle: age(at_us, now_us),
+    };
+    deleted(&context.node()).into_iter().map(candidate).collect()
+}
+
+/// The bytes of each deleted volume, by its name.
+pub async fn sizes(context: &Context) -> Result<BTreeMap<String, i64>> {
+    let folders: Vec<_> = deleted(&context.node()).into_iter().filter_map(|(_, name)| folder(context, name)).collect();
+    let measure = move || folders.iter().map(|it| (files::name(it).to_owned(), files::disk_usage(it))).collect();
+    Ok(tokio::task::spawn_blocking(measure).await?)
+}
+
+fn age(at_us: i64, now_us: i64) -> Duration {
+    Duration::from_micros(now_us.saturating_sub(at_us).max(0).unsigned_abs())
+}
+
+fn folder(context: &Context, name: &str) -> Option<PathBuf> {
+    files::list(&context.flags.local_volumes_dir()).into_iter().find(|folder| files::name(folder) == name)
+}
+
+/// The cached Node may not show yet that a volume is back.
+async fn current_node(context: &Context) -> Result<Node> {
+    Ok(Node::from_json(context.client.get(&context.node_path()).await?))
 }
 
 /// Whether a pod names the folder, or any process has it mounted.

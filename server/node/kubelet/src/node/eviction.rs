@@ -1,34 +1,32 @@
 //! The eviction manager: measures the machine and the pods, and ends one pod at a time while a threshold is crossed.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use api_types::core::Pod;
 use server_pod_planner::policy::eviction::{StorageUsage, victim};
 use server_pod_planner::policy::pressure::{Monitor, Shortage, Signal};
+use server_pod_planner::policy::reclaim::{Cause, Goal};
 use server_pod_planner::sync::Kill;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{deleted_volumes, housekeeping};
+use super::reclaim::Reclaimer;
 use crate::cluster::uid;
 use crate::context::Context;
 use crate::counters::EVICTIONS;
 use crate::host::cgroups::Cgroups;
 use crate::host::clock::seconds;
 use crate::host::machine::{self, Supply};
-use crate::host::program;
-use crate::pod_table::is_unfinished;
 use crate::stats;
 
 /// Between two measurements: half the kubelet's period, since a healthy node only reads three numbers.
 const PERIOD: Duration = Duration::from_secs(5);
 /// The next pod is chosen when the last has given back what it had, or this long after its grace period.
 const RELEASE_LIMIT: Duration = Duration::from_secs(30);
-/// Between two looks at the disk while the runtime deletes the layers of removed containers, which it does in the background.
-const RECLAIM_POLL: Duration = Duration::from_millis(100);
 
-pub async fn run(context: Arc<Context>, mut monitor: Monitor) {
+pub async fn run(context: Arc<Context>, mut monitor: Monitor, reclaimer: Arc<Reclaimer>) {
     let (begun, flags) = (Instant::now(), &context.flags);
     let mut gauge = Gauge { pods_dir: flags.pods_dir(), images_dir: None };
     let signals = || flags.eviction_hard.iter().chain(&flags.eviction_soft).map(|threshold| threshold.signal);
@@ -38,15 +36,36 @@ pub async fn run(context: Arc<Context>, mut monitor: Monitor) {
         if gauge.images_dir.is_none() && signals().any(Signal::is_of_images) {
             gauge.images_dir = context.runtime.image_folder().await.ok().map(PathBuf::from);
         }
-        let shortage = monitor.observe(begun.elapsed(), |signal| {
+        let measure = |signal| {
             let Supply { capacity, available } = gauge.measure(signal);
             (capacity, available)
-        });
+        };
+        // A shortage that the reclaimer ends is no pressure: the condition would keep new pods away for minutes.
+        let before = monitor.clone();
+        let mut shortage = monitor.observe(begun.elapsed(), measure);
+        if let Some(Shortage { signal, target, .. }) = shortage
+            && let Some(directory) = gauge.directory(signal)
+        {
+            match reclaimer.reach(directory, Goal { cause: Cause::Eviction(signal), target }).await {
+                Ok(false) => {}
+                Ok(true) => {
+                    monitor = before;
+                    // Any other shortage has its turn in the next round, with the reclaimer first.
+                    monitor.observe(begun.elapsed(), measure);
+                    shortage = None;
+                }
+                Err(error) => {
+                    tracing::warn!("cannot reclaim disk space: {error:#}");
+                    shortage = None;
+                }
+            }
+        }
+
         context
             .node_state
             .send_if_modified(|state| std::mem::replace(&mut state.pressure, monitor.conditions()) != state.pressure);
         let outcome = match shortage {
-            Some(shortage) => relieve(&context, &gauge, shortage).await,
+            Some(shortage) => evict(&context, &gauge, shortage).await,
             None => enforce_storage_limits(&context).await,
         };
         if let Err(error) = outcome {
@@ -75,64 +94,18 @@ impl Gauge {
         }
     }
 
-    fn is_short(&self, shortage: Shortage) -> bool {
-        self.measure(shortage.signal).available < shortage.target
+    /// A directory on the disk that a signal measures.
+    fn directory(&self, signal: Signal) -> Option<&Path> {
+        match signal {
+            Signal::Disk | Signal::Inodes => Some(&self.pods_dir),
+            Signal::ImageDisk | Signal::ImageInodes => self.images_dir.as_deref(),
+            Signal::Memory | Signal::Pids => None,
+        }
     }
 }
 
-/// Frees the disk of what no running pod needs: deleted volumes, the containers of finished pods, then images.
-/// Tells whether that was enough.
-/// On a disk that is quite full a removal can fail, and a pod must go all the more.
-async fn reclaim_disk(context: &Context, gauge: &Gauge, shortage: Shortage) -> Result<bool> {
-    while matches!(deleted_volumes::remove_oldest(context).await, Ok(true)) {
-        if !gauge.is_short(shortage) {
-            return Ok(true);
-        }
-    }
-    let mut removed = false;
-    for handle in context.pods.all().iter().filter(|handle| handle.is_released() && !handle.is_removed()) {
-        // A status that the API does not have yet would be lost with an agent that restarts.
-        if is_unfinished(&handle.stored.borrow()) {
-            continue;
-        }
-        for instance in handle.report().observed.instances.iter().filter(|instance| !instance.sandbox_id.is_empty()) {
-            removed |= context.remove_instance(&handle.pod(), instance).await.is_ok();
-            handle.wake.notify_one();
-        }
-    }
-    let ended = async {
-        while gauge.is_short(shortage) {
-            sleep(RECLAIM_POLL).await;
-        }
-    };
-    if removed {
-        // Another runtime, or a disk without room for a lease, leaves only the wait.
-        let _ = timeout(RELEASE_LIMIT, collect_layers(context)).await;
-        if timeout(PERIOD, ended).await.is_ok() {
-            return Ok(true);
-        }
-    }
-    for image in housekeeping::unused_images(context).await? {
-        if context.runtime.remove_image(&image).await.is_ok() && !gauge.is_short(shortage) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// Returns when containerd has deleted the layers that nothing uses. CRI has no call for that; the deletion of a lease can wait for it.
-async fn collect_layers(context: &Context) -> Result<()> {
-    const LEASE: &str = "trireme-reclaim";
-    // An earlier attempt may have left it.
-    let _ = program::run(program::ctr(&context.flags).args(["leases", "create", "--id", LEASE])).await;
-    program::run(program::ctr(&context.flags).args(["leases", "delete", "--sync", LEASE])).await
-}
-
-async fn relieve(context: &Context, gauge: &Gauge, shortage: Shortage) -> Result<()> {
+async fn evict(context: &Context, gauge: &Gauge, shortage: Shortage) -> Result<()> {
     let signal = shortage.signal;
-    if !matches!(signal, Signal::Memory | Signal::Pids) && Box::pin(reclaim_disk(context, gauge, shortage)).await? {
-        return Ok(());
-    }
     let (stats, mut usages) = (context.runtime.stats().await?, Vec::new());
     for handle in context.pods.active().iter().filter(|handle| handle.kill.get().is_none()) {
         let usage = match signal {
@@ -154,11 +127,23 @@ async fn relieve(context: &Context, gauge: &Gauge, shortage: Shortage) -> Result
     if let Some((pod, kill)) = victim(signal, &usages)
         && let Some(handle) = context.pods.get(uid(pod))
     {
+        let available = gauge.measure(signal).available;
+        tracing::warn!(
+            available,
+            wanted = shortage.target,
+            "evicting the pod {}: {}",
+            shown(pod),
+            Cause::Eviction(signal)
+        );
         EVICTIONS.add([signal.name()], 1);
         handle.end(Kill { grace_max_s: Some(shortage.pod_grace_s), ..kill });
         let _ = timeout(RELEASE_LIMIT + seconds(shortage.pod_grace_s), handle.released()).await;
     }
     Ok(())
+}
+
+fn shown(pod: &Pod) -> String {
+    format!("{}/{}", pod.metadata().namespace(), pod.metadata().name())
 }
 
 async fn enforce_storage_limits(context: &Context) -> Result<()> {
@@ -170,6 +155,9 @@ async fn enforce_storage_limits(context: &Context) -> Result<()> {
     let stats = context.runtime.stats().await?;
     for handle in limited {
         if let Some(kill) = stats::storage(context, &handle, &stats).await?.violation(&handle.pod()) {
+            if handle.kill.get().is_none() {
+                tracing::warn!("evicting the pod {}: {}", shown(&handle.pod()), kill.message);
+            }
             handle.end(kill);
         }
     }

@@ -1,11 +1,13 @@
-//! The node as a whole: its Node and Lease, eviction, housekeeping and shutdown.
+//! The node as a whole: its Node and Lease, eviction, disk space and shutdown.
 
 mod deleted_volumes;
 mod description;
 mod eviction;
-mod housekeeping;
+mod log_rotation;
+mod reclaim;
 mod registration;
 pub mod shutdown;
+mod unused_images;
 
 use std::sync::Arc;
 
@@ -41,10 +43,15 @@ pub fn start(context: &Arc<Context>, tasks: &mut JoinSet<()>) -> Result<()> {
     tasks.spawn(registration::keep_node(context.clone()));
     tasks.spawn(registration::keep_lease(context.clone()));
     tasks.spawn(csi::keep_unstaging(context.clone()));
-    // These two read every pod.
+    // These read every pod.
     let [measured, swept] = [context.clone(), context.clone()];
+    let reclaimer = Arc::new(reclaim::Reclaimer::new(context.clone()));
+    let for_evictions = reclaimer.clone();
     let monitor = context.flags.pressure_monitor()?;
-    tasks.spawn(restarting(Part::Pod, sleep, move || eviction::run(measured.clone(), monitor.clone())));
-    tasks.spawn(restarting(Part::Pod, sleep, move || housekeeping::run(swept.clone())));
+    tasks.spawn(restarting(Part::Pod, sleep, move || {
+        eviction::run(measured.clone(), monitor.clone(), for_evictions.clone())
+    }));
+    tasks.spawn(restarting(Part::Pod, sleep, move || reclaimer.clone().run()));
+    tasks.spawn(restarting(Part::Pod, sleep, move || log_rotation::run(swept.clone())));
     Ok(())
 }

@@ -35,6 +35,9 @@ pub async fn ensure_all(context: &Context, pod: &Pod, container: Container<'_>) 
             images.volumes.insert(volume.name().to_owned(), ImageSpec::new(&image.id, volume.image().reference()));
         }
     }
+    // A short job ends between two looks of the reclaimer.
+    let ids = images.volumes.values().map(|volume| &volume.image).chain([&images.root.id]);
+    context.image_uses.lock().extend(ids.map(|id| (id.clone(), std::time::Instant::now())));
     Ok(images)
 }
 

@@ -5,3 +5,4 @@ pub mod eviction;
 pub mod image_access;
 mod preemption;
 pub mod pressure;
+pub mod reclaim;
