@@ -462,9 +462,19 @@ class Volumes(Case):
         shutil.rmtree(newer)
 
         remove()
+        backup = shutil.copytree(folder, folder.parent.with_name("restored"))
         self.expire(node, note, "")
         self.assertFalse(folder.exists())
         self.assertIn("no longer has its data", nodes.shell("lan", f"{BINARY} undo namespace/shop --dry-run"))
+        # The volume returns, and its pod waits for the backup.
+        self.assertRegex(nodes.shell("lan", f"{BINARY} undo namespace/shop --yes"), rf"no longer has its data.*/local-volumes/{folder.name}")
+        nodes.until(db, lambda found: "Creating the directory releases" in str(found["status"]))
+        self.assertFalse(folder.exists())
+        backup.rename(folder)
+        nodes.until(db, holds)
+        self.assertEqual(self.kubectl("-n", "shop", "exec", "db-0", "--", "redis-cli", "lrange", "orders", "0", "-1"), "apples\npears\n")
+        remove()
+        self.expire(node, note, "")
 
 
 class Csi(Case):

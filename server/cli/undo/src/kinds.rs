@@ -130,7 +130,14 @@ pub fn fresh(key: &Key, old: &Value) -> Value {
         }
         // With this annotation, a claim whose volume is not back yet would be Lost.
         CLAIMS => remove_annotation(meta_mut(&mut object), "pv.kubernetes.io/bind-completed"),
-        VOLUMES => reserve_by_name(&mut object),
+        VOLUMES => {
+            reserve_by_name(&mut object);
+            // A node takes a volume of 0.3.0 with a new creation time for a new one, and would give it an empty directory.
+            let volume = PersistentVolume::of(old);
+            if local_path::is_provisioned(volume) && local_path::was_mounted(volume).is_none() {
+                meta_mut(&mut object).annotations_mut().insert(local_path::MOUNTED, "true");
+            }
+        }
         // The node would remove the folders of volumes that have come back since.
         "nodes" => meta_mut(&mut object).annotations_mut().retain(|name, _| !name.starts_with("released.trireme.io/")),
         // The server drops it, unless the definition makes the status a field like any other.

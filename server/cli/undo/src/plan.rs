@@ -10,7 +10,7 @@ use crate::change::{CLAIMS, Change, Key, NAMESPACES, STATEFUL_SETS, VOLUMES, is_
 use crate::choice::Choice;
 use crate::log::Log;
 use crate::target::{self, Target};
-use crate::volumes::{self, Next};
+use crate::volumes::{self, DataLoss, Next};
 use crate::wanted::{Goal, Wanted};
 use crate::{data, diff, finalizers, kinds, managers, owners, reactions, status};
 
@@ -39,6 +39,8 @@ pub struct Plan {
     pub(crate) awaited: Vec<Note>,
     /// Claims in whose place a workload would get another volume.
     pub(crate) unsafe_claims: Vec<Key>,
+    /// Volumes that return although their nodes have erased them.
+    erased: Vec<Note>,
 }
 
 /// The next write for one object.
@@ -122,6 +124,8 @@ pub struct Undo<'a> {
     pub(crate) own_namespaces: BTreeSet<String>,
     /// The namespace and UID of deleted owners that have no dependents left.
     collected: BTreeSet<(String, String)>,
+    /// The erased volumes of all plans of this run. Once such a volume is back, no object shows that it was erased.
+    erased: BTreeSet<Note>,
 }
 
 impl<'a> Undo<'a> {
@@ -154,6 +158,7 @@ impl<'a> Undo<'a> {
             resources: Vec::new(),
             own_namespaces: BTreeSet::new(),
             collected: BTreeSet::new(),
+            erased: BTreeSet::new(),
         }
     }
 
@@ -175,6 +180,8 @@ impl<'a> Undo<'a> {
         }
         self.check_reactions(&mut plan);
         self.note_gaps(&mut plan);
+        self.erased.extend(std::mem::take(&mut plan.erased));
+        plan.warnings.extend(self.erased.iter().cloned());
         Ok(plan)
     }
 
@@ -479,10 +486,17 @@ impl<'a> Undo<'a> {
             plan.deleting.push((key.clone(), STILL_DELETING.to_owned()));
         } else if key.is(VOLUMES)
             && let Some(removal) = self.log.of(key).last().filter(|it| volumes::is_released(&it.previous))
-            && let Some(why) = volumes::data_loss(self.api, &removal.previous).await?
+            && let Some(loss) = volumes::data_loss(self.api, &removal.previous).await?
         {
-            plan.fail(key, format!("{why}; restore it from a backup"));
-            return Ok(());
+            match loss {
+                DataLoss::Erased(node) => {
+                    plan.erased.push((key.clone(), volumes::erasure_warning(&node, &removal.previous)))
+                }
+                DataLoss::Final(why) => {
+                    plan.fail(key, format!("{why}; restore it from a backup"));
+                    return Ok(());
+                }
+            }
         }
         plan.add(key, Action::Restore, &Value::Null, Vec::new());
         Ok(())
@@ -527,6 +541,16 @@ impl<'a> Undo<'a> {
             Next::CreateClaim(Some(why)) => {
                 plan.fail(key, why);
                 plan.add(key, Action::Restore, live, vec!["it stays Pending".to_owned()]);
+            }
+            Next::CreateVolume(volume_key, old) => {
+                // A claim that was never deleted has not released its volume.
+                if meta(live).uid() != meta(&wanted.object).uid()
+                    && let Some(DataLoss::Erased(node)) = volumes::data_loss(self.api, &old).await?
+                {
+                    details = vec![format!("with the erased volume {volume}")];
+                    plan.erased.push((volume_key, volumes::erasure_warning(&node, &old)));
+                }
+                plan.add(key, Action::Bind, live, details);
             }
             _ => plan.add(key, Action::Bind, live, details),
         }

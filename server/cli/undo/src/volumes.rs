@@ -20,6 +20,10 @@ use crate::kinds;
 const RETAINED: &str = "trireme.io/retained-by-undo";
 /// The finalizer that keeps a claim while a pod uses it.
 const PROTECTION: &str = "kubernetes.io/pvc-protection";
+/// Why the volume of another provisioner is lost.
+const DESTROYED: &str = "its provisioner deletes the data with the claim";
+/// Parts of the `kubeletVersion` of agents that replace an absent directory with an empty one.
+const AGENTS_THAT_NEVER_WAIT: [&str; 3] = ["-trireme-0.1.", "-trireme-0.2.", "-trireme-0.3."];
 
 /// What a claim needs next.
 pub enum Next {
@@ -121,22 +125,49 @@ pub fn update_deletes_data(key: &Key, live: &Value, new: &Value) -> bool {
     key.is(VOLUMES) && goes_with_claim(new) && !claim_ref(new).uid().is_empty() && !stays_bound
 }
 
+/// Why the data of a deleted volume is gone.
+pub enum DataLoss {
+    /// The volume cannot return.
+    Final(String),
+    /// This node has erased the directory. The volume can return, because its pods wait until a backup is put there.
+    Erased(String),
+}
+
 /// Why the data of a volume that was released and deleted is gone, if it is. A node names the folders that it keeps in annotations.
-pub async fn data_loss(api: &dyn Api, volume: &Value) -> Result<Option<String>, Error> {
+pub async fn data_loss(api: &dyn Api, volume: &Value) -> Result<Option<DataLoss>, Error> {
     if is_destroyed_with_claim(volume) {
-        return Ok(Some("its provisioner deletes the data with the claim".to_owned()));
+        return Ok(Some(DataLoss::Final(DESTROYED.to_owned())));
     }
     let node = meta(volume).annotations().get("volume.kubernetes.io/selected-node");
     let (Some(node), true) = (node, goes_with_claim(volume)) else { return Ok(None) };
     let Some(found) = api.find(&Key::core("nodes", "", node).path("v1")).await? else {
-        return Ok(Some(format!("its node {node} is gone")));
+        return Ok(Some(DataLoss::Final(format!("its node {node} is gone"))));
     };
     let has = |annotation: &str| meta(&found).annotations().contains_key(annotation);
-    let is_simulated = Node::of(&found).status().node_info().container_runtime_version().starts_with("simulated");
-    let is_kept = is_simulated
+    let info = Node::of(&found).status().node_info();
+    let is_kept = info.container_runtime_version().starts_with("simulated")
         || !has("trireme.io/local-volumes")
         || has(&format!("released.trireme.io/{}", meta(volume).name()));
-    Ok((!is_kept).then(|| format!("{node} no longer has its data")))
+    if is_kept {
+        return Ok(None);
+    }
+    if AGENTS_THAT_NEVER_WAIT.iter().any(|release| info.kubelet_version().contains(release)) {
+        return Ok(Some(DataLoss::Final(format!("{node} no longer has its data"))));
+    }
+    Ok(Some(DataLoss::Erased(node.to_owned())))
+}
+
+/// The warning for a volume that returns after its node has erased it. Only the node knows whether a backup is there already.
+pub fn erasure_warning(node: &str, volume: &Value) -> String {
+    let volume = PersistentVolume::of(volume);
+    if local_path::was_mounted(volume) == Some(false) {
+        return format!("{node} no longer has its data; no pod had run with it, so it starts empty");
+    }
+    let path = volume.spec().host_path().path();
+    format!(
+        "{node} no longer has its data, unless you have put it back; pods wait until you restore {path} there from a backup, \
+         or create that directory to start without the data"
+    )
 }
 
 /// Why a claim cannot get its volume back, with the next step.
@@ -145,11 +176,13 @@ async fn obstacle(
     key: &Key,
     old: &Value,
     volume: Option<&Value>,
-    uid: &str,
+    claim: &Value,
 ) -> Result<Option<String>, Error> {
     if old.is_null() {
         return Ok(Some("you may not see the past of its volume; ask an administrator to repeat this undo".to_owned()));
     }
+    let uid = meta(claim).uid();
+    let mut advice = "restore the volume from a backup, or create the claim again without volumeName for an empty one";
     let why = match volume {
         // A claim may name any volume. Only the volume says whose it was.
         _ if claim_of(old) != *key => Some("it was another claim's".to_owned()),
@@ -157,12 +190,19 @@ async fn obstacle(
             Some(format!("{:#} has it", claim_of(now)))
         }
         Some(now) if is_destroyed_with_claim(now) && !["", uid].contains(&claim_ref(now).uid()) => {
-            data_loss(api, now).await?
+            Some(DESTROYED.to_owned())
         }
-        None if claim_ref(old).uid() != uid => data_loss(api, old).await?,
+        None if claim_ref(old).uid() != uid => match data_loss(api, old).await? {
+            Some(DataLoss::Final(why)) => Some(why),
+            // A workload that runs on a newer volume is not stopped for a directory that may be absent.
+            Some(DataLoss::Erased(node)) if !["", meta(old).name()].contains(&name(claim)) => {
+                advice = "copy the files of a backup into the claim's newer volume";
+                Some(format!("{node} no longer has its data"))
+            }
+            _ => None,
+        },
         _ => None,
     };
-    let advice = "restore the volume from a backup, or create the claim again without volumeName for an empty one";
     Ok(why.map(|why| format!("its volume {} is lost: {why}; {advice}", meta(old).name())))
 }
 
@@ -192,7 +232,7 @@ pub async fn next(api: &dyn Api, key: &Key, wanted: &Value, old: &Value) -> Resu
         PersistentVolume::of_mut(&mut volume).spec_mut().set_persistent_volume_reclaim_policy(Delete);
         return Ok(Next::Update(volume_key, volume));
     }
-    if let Some(why) = obstacle(api, key, old, volume.as_ref(), &uid).await? {
+    if let Some(why) = obstacle(api, key, old, volume.as_ref(), &claim).await? {
         return Ok(match () {
             () if claim.is_null() => Next::CreateClaim(Some(why)),
             () if is_alive(&claim) && names_volume => Next::Pending(why),
