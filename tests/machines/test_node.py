@@ -729,8 +729,12 @@ class Node(Case):
         nodes.until("pods?fieldSelector=metadata.name=static-n1", lambda found: not found["items"])
 
     def test_a_shutdown_fails_the_pods(self):
-        self.start("shutdown", nodeName="n2")
+        self.start("shutdown", container(lifecycle={"preStop": run("until [ -e /v/go ]; do sleep 0.1; done")}, volumeMounts=[mount("v")]),
+                   nodeName="n2", volumes=[{"name": "v", "hostPath": {"path": "/var/lib/shutdown", "type": "DirectoryOrCreate"}}])
         subprocess.run(["kill", "-s", "PWR", str(nodes.pid("n2"))], check=True)
+        # It leaves its Services while it still serves.
+        self.assertTrue(holds(nodes.until("pods/shutdown", lambda found: not holds(found)), "ContainersReady"))
+        nodes.shell("n2", "touch /var/lib/shutdown/go")
         wait_for("the agent to end", lambda: not nodes.pid("n2"))
         found = nodes.get("pods/shutdown")
         nodes.start("n2")

@@ -142,7 +142,7 @@ impl Reporter<'_> {
                 Some(PodPhase::Succeeded) => self.condition("Initialized", true, "PodCompleted", ""),
                 _ => unless("Initialized", self.uninitialized()),
             },
-            unless("Ready", self.unready().or_else(|| self.closed_gate())),
+            unless("Ready", self.unready().or_else(|| self.stopping()).or_else(|| self.closed_gate())),
             unless("ContainersReady", self.unready()),
             self.condition("PodScheduled", true, "", ""),
         ];
@@ -214,6 +214,13 @@ impl Reporter<'_> {
         let serving = self.progress.of_role(Role::Sidecar).chain(self.progress.of_role(Role::App));
         let names = names(serving.filter(|container| !self.is_ready(*container)))?;
         Some(("ContainersNotReady", format!("containers with unready status: [{names}]")))
+    }
+
+    /// A pod that its node stops has no deletion timestamp, so only its readiness can take it out of its Services.
+    fn stopping(&self) -> Option<(&'static str, String)> {
+        let observed = self.progress.observed;
+        let is_stopping = observed.kill.is_some() || observed.suspend_grace_s.is_some();
+        is_stopping.then(|| ("TerminationByKubelet", "the node is stopping the pod".to_owned()))
     }
 
     fn closed_gate(&self) -> Option<(&'static str, String)> {

@@ -145,6 +145,19 @@ fn a_suspended_pod_stops_and_runs_again_after_the_boot() {
 }
 
 #[test]
+fn a_pod_is_unready_as_soon_as_its_node_stops_it() {
+    let mut world = World::new(json!({"restartPolicy": "Always", "containers": [{"name": "a"}]}));
+    let is_ready = |world: &World| PodStatus::of(&world.status()).conditions().is_true("Ready");
+    world.settle();
+    assert!(is_ready(&world));
+    world.observed.suspend_grace_s = Some(20);
+    assert!(!is_ready(&world));
+    world.observed.suspend_grace_s = None;
+    world.observed.kill = Some(Kill::new("Terminated", ""));
+    assert!(!is_ready(&world));
+}
+
+#[test]
 fn a_sidecars_pre_stop_hook_runs_while_the_others_end() {
     let sidecar = json!({"name": "s", "restartPolicy": "Always", "lifecycle": {"preStop": {}}});
     let mut world = World::new(
