@@ -712,6 +712,17 @@ class Node(Case):
         self.assertEqual([nodes.get(f"pods/{name}")["status"]["phase"] for name in ("serving", "finished")], ["Running", "Succeeded"])
         nodes.until("/api/v1/nodes/n2", lambda found: not holds(found, "DiskPressure") and not found["spec"].get("taints"))
 
+    @needs_containerd
+    def test_the_log_of_containerd_is_bounded(self) -> None:
+        log = nodes.folder / "n1/var/lib/kubelet/containerd.log"
+        with open(log, "ab", buffering=0) as writer:
+            writer.write(b"early\n" * 50_000 + b"the last line\n")
+            wait_for("the rotation", lambda: log.stat().st_size < 100 << 10)
+            writer.write(b"the next line\n")
+        old = log.with_suffix(".log.1").read_bytes()
+        self.assertEqual((len(old), b"the last line" in old), (100 << 10, True))
+        self.assertIn(b"the next line", log.read_bytes())
+
     def test_huge_pages_are_off_for_trireme_but_not_for_pods(self) -> None:
         self.start("huge-pages")
         self.assertIn(self.exec("huge-pages", "grep THP_enabled /proc/1/status"), Path("/proc/self/status").read_text())

@@ -203,6 +203,10 @@ impl Flags {
         }
     }
 
+    pub(crate) fn runtime_log(&self) -> PathBuf {
+        self.root_dir.join("containerd.log")
+    }
+
     pub(crate) fn pods_dir(&self) -> PathBuf {
         self.root_dir.join("pods")
     }

@@ -79,7 +79,7 @@ impl Containerd {
     }
 
     async fn launch(&self) -> Result<()> {
-        let (config, log) = (config_path(), self.flags.root_dir.join("containerd.log"));
+        let (config, log) = (config_path(), self.flags.runtime_log());
         let (mut child, deadline) = (None, Instant::now() + START_LIMIT);
         while let Err(error) = Runtime::connect(&self.flags.runtime_socket()).await {
             // One that is ending accepts connections until its last thread is gone.

@@ -1,5 +1,8 @@
 //! Log rotation: keeps each log within `--container-log-max-size`.
 
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +18,7 @@ const PERIOD: Duration = Duration::from_secs(2);
 pub async fn run(context: Arc<Context>) {
     loop {
         tokio::time::sleep(PERIOD).await;
-        if let Err(error) = rotate_logs(&context).await {
+        if let Err(error) = rotate_logs(&context).await.and(rotate_runtime_log(&context).await) {
             tracing::warn!("cannot rotate a log: {error:#}");
         }
     }
@@ -36,4 +39,25 @@ async fn rotate_logs(context: &Context) -> Result<()> {
         }
     }
     outcome
+}
+
+async fn rotate_runtime_log(context: &Context) -> Result<()> {
+    let log = context.flags.runtime_log();
+    let max_bytes = context.flags.container_log_max_size.value().unsigned_abs();
+    if log.metadata().is_ok_and(|file| file.len() > max_bytes) {
+        tokio::task::spawn_blocking(move || copy_and_truncate(&log, max_bytes)).await??;
+    }
+    Ok(())
+}
+
+/// Moves the end of a log into one older file. containerd outlives the agent and cannot reopen its log, but it appends.
+/// A line that it writes between the copy and the truncation is lost.
+fn copy_and_truncate(log: &Path, max_bytes: u64) -> io::Result<()> {
+    let mut file = File::options().read(true).write(true).open(log)?;
+    file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(max_bytes)))?;
+    let copied =
+        File::create(log.with_extension("log.1")).and_then(|mut old| io::copy(&mut (&file).take(max_bytes), &mut old));
+    // Also if the disk has no room for the copy.
+    file.set_len(0)?;
+    copied.map(drop)
 }
