@@ -729,6 +729,25 @@ class Node(Case):
         for process in ("m1", "n1"):
             self.assertIn("THP_enabled:\t0", Path(f"/proc/{nodes.pid(process)}/status").read_text())
 
+    def test_a_new_certificate_opens_a_new_tunnel_and_the_old_one_drains(self) -> None:
+        def tunnels() -> int:
+            return len(re.findall(r"it is monitored.*n1", nodes.file("m1", "log").read_text()))
+
+        before = tunnels()
+        nodes.restart("n1", list)
+        wait_for("the first tunnel", lambda: tunnels() > before)
+        self.start("streaming")
+        command = nodes.inside("lan", "kubectl", "exec", "-i", "streaming", "--", "sh", "-c", "echo begun; cat")
+        with subprocess.Popen(command, env=nodes.variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as stream:
+            assert stream.stdout
+            self.assertEqual(stream.stdout.readline(), b"begun\n")
+            before = tunnels()
+            at = nodes.folder
+            nodes.shell("lan", f"{BINARY} certs issue --authority={at}/authority --admin=/run/admin --node=n1={at}/n1/tls --renew")
+            wait_for("the next tunnel", lambda: tunnels() > before)
+            self.assertEqual(self.exec("streaming", "echo new"), "new")
+            self.assertEqual(stream.communicate(b"old", timeout=60)[0], b"old")
+
     def test_a_static_pod_outlives_its_mirror(self):
         nodes.shell("n1", "mkdir /run/manifests; cat >/run/manifests/static.json", input=json.dumps(pod("static")))
         before = nodes.until("pods/static-n1", holds)

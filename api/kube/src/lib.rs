@@ -61,6 +61,7 @@ struct Inner {
     token: Option<String>,
     user_agent: Option<&'static str>,
     dialer: parking_lot::Mutex<Dialer>,
+    renewals: watch_channel::Sender<()>,
     /// The connection in use, and the endpoint to try next.
     connection: Mutex<(Option<Arc<Connection>>, usize)>,
 }
@@ -90,6 +91,7 @@ impl Client {
             token: options.token,
             user_agent: options.user_agent,
             dialer: parking_lot::Mutex::new(Dialer { tls, routing: options.routing }),
+            renewals: watch_channel::Sender::default(),
             connection: Mutex::new((None, first)),
         };
         Ok(Self { inner: Arc::new(inner) })
@@ -127,9 +129,15 @@ impl Client {
         let (cert, key) = (cert_pem.to_owned(), key_pem.to_owned());
         let tls = connect::tls(&Options::new(Vec::new(), ca_pem.to_owned(), cert, key))?;
         self.inner.dialer.lock().tls = tls;
+        self.inner.renewals.send_replace(());
         // Requests in flight hold the old connection until they are answered.
         self.inner.connection.lock().await.0 = None;
         Ok(())
+    }
+
+    /// Changes with each [`Client::renew`]. An upgraded connection keeps its certificate, and ends when that expires.
+    pub fn renewals(&self) -> watch_channel::Receiver<()> {
+        self.inner.renewals.subscribe()
     }
 
     /// GET of one object or list.

@@ -11,6 +11,7 @@ use anyhow::Result;
 use axum::response::{IntoResponse, Response};
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
+use hyper::upgrade::Upgraded;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use panic_boundary::{Part, contain_future};
 use tokio::net::TcpStream;
@@ -53,17 +54,31 @@ pub async fn run(context: Arc<Context>) {
     }
 }
 
+/// A master cuts a tunnel when its certificate expires, so each new certificate opens another. The master sends new streams
+/// through the newest, and closes an earlier one when its last stream has ended.
 async fn keep_open(context: Arc<Context>, master: String) {
+    let mut renewals = context.client.renewals();
+    let mut draining = JoinSet::new();
     loop {
-        if let Err(error) = serve(context.clone(), &master).await {
+        renewals.mark_unchanged();
+        let outcome = async {
+            let connection = context.client.upgrade(&master, "/trireme/tunnel?heartbeats", "trireme-tunnel").await?;
+            let mut tunnel = Box::pin(serve(context.clone(), connection));
+            tokio::select! {
+                outcome = &mut tunnel => outcome?,
+                Ok(()) = renewals.changed() => drop(draining.spawn(tunnel)),
+            }
+            anyhow::Ok(())
+        };
+        if let Err(error) = outcome.await {
             tracing::debug!(master, "no tunnel: {error:#}");
         }
+        while draining.try_join_next().is_some() {}
         sleep(RETRY).await;
     }
 }
 
-async fn serve(context: Arc<Context>, master: &str) -> Result<()> {
-    let connection = context.client.upgrade(master, "/trireme/tunnel?heartbeats", "trireme-tunnel").await?;
+async fn serve(context: Arc<Context>, connection: Upgraded) -> Result<()> {
     let service = hyper::service::service_fn(move |request| {
         let connecting = contain_future(Part::Request, answer(context.clone(), request));
         async { Ok::<_, Infallible>(connecting.await.unwrap_or_else(|panic| Err(panic.into())).into_response()) }
