@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import struct
 import subprocess
 import time
@@ -46,6 +47,9 @@ class DualStackOverVxlan(Case):
         for client in (a, b, self.n1):
             for address in addresses:
                 self.reaches(client, address, 80, "a b")
+        # The lower bits of a connection's mark belong to other programs.
+        marks = re.findall(r" mark=(\d+)", self.cluster.shell("n1", "cat /proc/net/nf_conntrack"))
+        self.assertEqual({int(mark) & 0xFFFFFF for mark in marks}, {0})
         self.api.patch("services/web", spec={"sessionAffinity": "ClientIP"})
         self.eventually(lambda: len({a.call(addresses[1], 80) for _ in range(30)}), 1)
         self.api.patch("services/web", spec={"internalTrafficPolicy": "Local", "ipFamilyPolicy": "SingleStack"})

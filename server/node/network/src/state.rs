@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use api_kinds::networking::cidr::Family;
 use parking_lot::RwLock;
-use server_rule_planner::{Dataplane, LocalNode, deletion_script, probe_script};
+use server_rule_planner::{Dataplane, LocalNode, Translation, deletion_script, probe_script};
 use tokio::sync::{Mutex, watch};
 
 use crate::clock::now_us;
@@ -35,8 +35,8 @@ pub struct State {
     /// Whether other tables may have changed since `take_foreign_changes`.
     has_foreign_changes: AtomicBool,
     synced_us: AtomicI64,
-    /// The marks of connections to endpoints that the kernel's rules have lost, until `delete_unanswered` takes them.
-    retired_marks: watch::Sender<BTreeSet<u32>>,
+    /// The translations that the kernel's rules have lost, until `delete_unanswered` takes them.
+    retired: watch::Sender<BTreeSet<Translation>>,
 }
 
 impl State {
@@ -50,7 +50,7 @@ impl State {
             monitor: Mutex::new(None),
             has_foreign_changes: AtomicBool::new(true),
             synced_us: AtomicI64::new(0),
-            retired_marks: watch::Sender::default(),
+            retired: watch::Sender::default(),
         }
     }
 
@@ -95,8 +95,8 @@ impl State {
         let result = self.apply(&script, all).await;
         if result.is_ok() {
             self.synced_us.store(now_us(), Ordering::Relaxed);
-            let mut retired = self.dataplane.write().take_retired_marks();
-            self.retired_marks.send_modify(|marks| marks.append(&mut retired));
+            let mut retired = self.dataplane.write().take_retired();
+            self.retired.send_modify(|all| all.append(&mut retired));
         }
         if !script.is_empty() {
             for family in self.node.families() {
@@ -114,11 +114,11 @@ impl State {
     /// Deletes, for ever, the connections that removed endpoints have not answered. For two minutes the kernel would lead
     /// their retransmissions to a dead endpoint, and every new connection from the same port of the client.
     pub async fn delete_unanswered(self: Arc<Self>) {
-        let mut retired = self.retired_marks.subscribe();
-        while retired.wait_for(|marks| !marks.is_empty()).await.is_ok() {
-            let marks = self.retired_marks.send_replace(BTreeSet::new());
+        let mut retired = self.retired.subscribe();
+        while retired.wait_for(|all| !all.is_empty()).await.is_ok() {
+            let taken = self.retired.send_replace(BTreeSet::new());
             tokio::time::sleep(ANSWER_LIMIT).await;
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || conntrack::delete_unanswered(&marks)).await {
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || conntrack::delete_unanswered(&taken)).await {
                 tracing::warn!(%error, "unanswered connections to former endpoints cannot be deleted");
             }
         }

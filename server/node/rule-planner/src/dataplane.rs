@@ -12,7 +12,7 @@ use crate::local_node::LocalNode;
 use crate::objects::Name;
 use crate::objects::NetworkPolicy;
 use crate::problem::Problem;
-use crate::rules::{Inputs, Rules, UdpFrontend};
+use crate::rules::{Inputs, Rules, Translation, UdpFrontend};
 
 /// The cluster as one node knows it, and the rules that the node has.
 pub struct Dataplane {
@@ -109,9 +109,9 @@ impl Dataplane {
         self.rules.take_changed_udp()
     }
 
-    /// The marks of connections to the endpoints that have been removed since the last call.
-    pub fn take_retired_marks(&mut self) -> BTreeSet<u32> {
-        self.rules.take_retired_marks()
+    /// The translations that have been removed since the last call.
+    pub fn take_retired(&mut self) -> BTreeSet<Translation> {
+        self.rules.take_retired()
     }
 
     /// The objects that were set aside since the last call.

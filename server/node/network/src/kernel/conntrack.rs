@@ -13,7 +13,7 @@ use nix::sys::socket::SockaddrStorage;
 use rtnetlink::packet_core::{NLM_F_DUMP, NLMSG_DONE, NLMSG_ERROR};
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
-use server_rule_planner::{UdpFrontend, is_translated};
+use server_rule_planner::{Translation, UdpFrontend, is_translated};
 
 use super::framing::{SUBSYSTEM_HEADER, attribute, decode_address, encode_attribute, messages, request};
 
@@ -45,10 +45,12 @@ pub fn delete_stale(frontends: &[UdpFrontend], are_all: bool) -> io::Result<()> 
     let serving: HashMap<_, _> = frontends.iter().map(|frontend| (frontend.address, &frontend.serving)).collect();
     let own = own_addresses()?;
     let is_stale = |flow: &[u8]| {
-        let (frontend, endpoint) = (udp_end(flow, &ORIGINAL_DESTINATION)?, udp_end(flow, &REPLY_SOURCE)?);
-        let node_port = SocketAddr::new(Family::of(frontend.ip()).unspecified(), frontend.port());
-        let is_local = frontend.ip().is_loopback() || own.contains(&frontend.ip());
-        match serving.get(&frontend).or(serving.get(&node_port).filter(|_| is_local)) {
+        if protocol(flow)? != UDP {
+            return None;
+        }
+        let frontend = address(flow, &ORIGINAL_DESTINATION)?;
+        let endpoint = address(flow, &REPLY_SOURCE)?;
+        match serving.get(&frontend).or_else(|| serving.get(&as_node_port(frontend, &own)?)) {
             Some(serving) => Some(!serving.contains(&endpoint)),
             None => Some(are_all && is_translated(number(flow, MARK)?)),
         }
@@ -56,14 +58,19 @@ pub fn delete_stale(frontends: &[UdpFrontend], are_all: bool) -> io::Result<()> 
     delete(&[], is_stale)
 }
 
-/// Deletes the connections with these marks that have got no answer. UDP flows need none, and stay.
-pub fn delete_unanswered(marks: &BTreeSet<u32>) -> io::Result<()> {
+/// Deletes the connections of these translations that have got no answer. UDP flows need none, and stay.
+pub fn delete_unanswered(retired: &BTreeSet<Translation>) -> io::Result<()> {
+    let own = own_addresses()?;
     // From Linux 5.15 on, the kernel lists only the unanswered ones.
     let filter =
         [(STATUS, 0), (STATUS_MASK, SEEN_REPLY)].map(|(kind, value)| encode_attribute(kind, &value.to_be_bytes()));
     delete(&filter.concat(), |flow| {
-        let is_unanswered = number(flow, STATUS)? & SEEN_REPLY == 0 && udp_end(flow, &REPLY_SOURCE).is_none();
-        Some(is_unanswered && marks.contains(&number(flow, MARK)?))
+        let is_unanswered = number(flow, STATUS)? & SEEN_REPLY == 0 && protocol(flow)? != UDP;
+        let frontend = address(flow, &ORIGINAL_DESTINATION)?;
+        let endpoint = address(flow, &REPLY_SOURCE)?;
+        let is_retired = |frontend| retired.contains(&Translation { frontend, endpoint });
+        let is_stale = is_retired(frontend) || as_node_port(frontend, &own).is_some_and(is_retired);
+        Some(is_unanswered && is_stale && is_translated(number(flow, MARK)?))
     })
 }
 
@@ -98,10 +105,20 @@ fn own_addresses() -> io::Result<HashSet<IpAddr>> {
     Ok(getifaddrs()?.filter_map(|link| ip(link.address?)).collect())
 }
 
-fn udp_end(flow: &[u8], end: &End) -> Option<SocketAddr> {
+/// The frontend for all of the node's addresses, if the destination is one of them.
+fn as_node_port(destination: SocketAddr, own: &HashSet<IpAddr>) -> Option<SocketAddr> {
+    let is_local = destination.ip().is_loopback() || own.contains(&destination.ip());
+    is_local.then(|| SocketAddr::new(Family::of(destination.ip()).unspecified(), destination.port()))
+}
+
+fn protocol(flow: &[u8]) -> Option<u8> {
+    let tuple = attribute(flow.get(SUBSYSTEM_HEADER..)?, ORIGINAL_DESTINATION.tuple)?;
+    attribute(attribute(tuple, TUPLE_PROTO)?, PROTO_NUM)?.first().copied()
+}
+
+fn address(flow: &[u8], end: &End) -> Option<SocketAddr> {
     let tuple = attribute(flow.get(SUBSYSTEM_HEADER..)?, end.tuple)?;
     let (ip, transport) = (attribute(tuple, TUPLE_IP)?, attribute(tuple, TUPLE_PROTO)?);
-    attribute(transport, PROTO_NUM).filter(|protocol| *protocol == [UDP])?;
     let address = decode_address(attribute(ip, end.v4).or_else(|| attribute(ip, end.v6))?)?;
     Some(SocketAddr::new(address, u16::from_be_bytes(*attribute(transport, end.port)?.first_chunk()?)))
 }

@@ -46,6 +46,10 @@ impl Frontend {
     pub fn new(map: &'static str, address: Option<IpAddr>, port: u16) -> Self {
         Self { map, address, port, sources: Vec::new() }
     }
+
+    fn socket_address(&self, family: Family) -> SocketAddr {
+        SocketAddr::new(self.address.unwrap_or(family.unspecified()), self.port)
+    }
 }
 
 /// A UDP port of a Service or a pod. UDP flows do not end by themselves, so those to former endpoints are deleted.
@@ -57,20 +61,31 @@ pub struct UdpFrontend {
     pub serving: BTreeSet<SocketAddr>,
 }
 
+/// The way of connections from a frontend to one of its endpoints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Translation {
+    /// Its address is unspecified when it stands for the node's addresses.
+    pub frontend: SocketAddr,
+    /// Where they go.
+    pub endpoint: SocketAddr,
+}
+
 /// What an owner has in the kernel.
 #[derive(Default)]
 struct Programmed {
     /// The mark of each group, with the marks of its endpoints by slot.
     groups: Vec<(u32, Vec<u32>)>,
     udp: Vec<UdpFrontend>,
+    /// Those of the other protocols, sorted.
+    translations: Vec<Translation>,
 }
 
 #[derive(Default)]
 pub(super) struct Balancer {
     by_owner: BTreeMap<String, Programmed>,
     used_marks: BTreeSet<u32>,
-    /// The marks of the endpoints of replaced groups.
-    replaced_marks: BTreeSet<u32>,
+    /// The translations that groups have lost.
+    pub retired: BTreeSet<Translation>,
     /// Oldest first.
     pub changed_udp: Vec<UdpFrontend>,
 }
@@ -82,7 +97,13 @@ impl Balancer {
         for mark in old.groups.iter().flat_map(|(group, endpoints)| endpoints.iter().chain([group])) {
             self.used_marks.remove(mark);
         }
-        self.replaced_marks.extend(old.groups.iter().flat_map(|(_, endpoints)| endpoints));
+
+        let translations = translations(groups);
+        self.retired.extend(old.translations.iter().filter(|old| translations.binary_search(old).is_err()));
+        for translation in &translations {
+            self.retired.remove(translation);
+        }
+
         let udp: Vec<_> =
             groups.iter().filter(|group| group.protocol == Protocol::Udp).flat_map(udp_frontends).collect();
         if udp != old.udp {
@@ -91,12 +112,8 @@ impl Balancer {
         }
         if !groups.is_empty() {
             let groups = groups.iter().map(|group| self.add_group(owner, group, &old, entries)).collect();
-            self.by_owner.insert(owner.to_owned(), Programmed { groups, udp });
+            self.by_owner.insert(owner.to_owned(), Programmed { groups, udp, translations });
         }
-    }
-
-    pub fn take_retired_marks(&mut self) -> BTreeSet<u32> {
-        std::mem::take(&mut self.replaced_marks).into_iter().filter(|mark| !self.used_marks.contains(mark)).collect()
     }
 
     pub fn touch_udp(&mut self) {
@@ -184,9 +201,19 @@ fn add_frontend(group: &Group, mark: u32, frontend: &Frontend, entries: &mut Ent
     }
 }
 
+fn translations(groups: &[Group]) -> Vec<Translation> {
+    let mut all = BTreeSet::new();
+    for group in groups.iter().filter(|group| group.protocol != Protocol::Udp) {
+        for frontend in group.frontends.iter().map(|frontend| frontend.socket_address(group.family)) {
+            all.extend(group.endpoints.iter().map(|&endpoint| Translation { frontend, endpoint }));
+        }
+    }
+    all.into_iter().collect()
+}
+
 fn udp_frontends(group: &Group) -> impl Iterator<Item = UdpFrontend> {
-    group.frontends.iter().map(|frontend| UdpFrontend {
-        address: SocketAddr::new(frontend.address.unwrap_or(group.family.unspecified()), frontend.port),
-        serving: group.serving.clone(),
-    })
+    group
+        .frontends
+        .iter()
+        .map(|frontend| UdpFrontend { address: frontend.socket_address(group.family), serving: group.serving.clone() })
 }

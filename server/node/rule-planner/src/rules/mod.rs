@@ -11,7 +11,7 @@ mod topology;
 use std::collections::BTreeSet;
 
 use balancer::Balancer;
-pub use balancer::UdpFrontend;
+pub use balancer::{Translation, UdpFrontend};
 pub(crate) use inputs::Inputs;
 use panic_boundary::{Part, contain};
 use ruleset::{Entries, Ruleset};
@@ -70,8 +70,8 @@ impl Rules {
         self.balancer.touch_udp();
     }
 
-    pub fn take_retired_marks(&mut self) -> BTreeSet<u32> {
-        self.balancer.take_retired_marks()
+    pub fn take_retired(&mut self) -> BTreeSet<Translation> {
+        std::mem::take(&mut self.balancer.retired)
     }
 
     pub fn take_changed_udp(&mut self) -> Vec<UdpFrontend> {

@@ -62,6 +62,23 @@ fn a_client_keeps_its_endpoint_while_that_exists() {
 }
 
 #[test]
+fn an_endpoint_is_retired_only_for_the_service_that_lost_it() {
+    let mut dataplane = programmed().0;
+    for (name, ip, addresses) in [
+        ("a", "10.0.4.1", &["10.0.2.3", "10.0.2.4"][..]),
+        ("b", "10.0.4.2", &["10.0.2.3"]),
+        ("a", "10.0.4.1", &[]),
+        ("a", "10.0.4.1", &["10.0.2.4"]),
+    ] {
+        serve(&mut dataplane, name, json!({"clusterIPs": [ip]}), addresses);
+        dataplane.increment();
+    }
+    let retired: Vec<_> =
+        dataplane.take_retired().iter().map(|it| format!("{} {}", it.frontend, it.endpoint)).collect();
+    assert_eq!(retired, ["10.0.4.1:80 10.0.2.3:8080"]);
+}
+
+#[test]
 fn the_api_service_leads_to_living_masters_or_the_relay() {
     let (mut dataplane, mut kernel) = programmed();
     serve(

@@ -142,6 +142,8 @@ impl Walk<'_> {
     fn hooks(&mut self) -> Result<(), Fate> {
         let is_own = (self.is_local)(self.packet.source);
         self.hook(if is_own { "nat-output" } else { "nat-prerouting" })?;
+        self.hook(if is_own { "translated-output" } else { "translated-prerouting" })?;
+        assert_eq!(self.ct_mark & 0x00ff_ffff, 0, "a connection keeps more than its scope");
         if (self.is_local)(self.packet.destination.ip()) {
             return self.hook("filter-input");
         }
@@ -241,6 +243,7 @@ impl Walk<'_> {
             ("meta", "priority") => self.priority.clone(),
             ("meta", "mark") => self.mark.to_string(),
             ("ct", "mark") if words.skip("and 0xff000000") => (self.ct_mark & 0xff00_0000).to_string(),
+            ("ct", "mark") if words.skip("and 0xfe000000") => (self.ct_mark & 0xfe00_0000).to_string(),
             ("ct", "mark") => self.ct_mark.to_string(),
             ("ct", "state") => "new".into(),
             ("fib", "saddr") if words.skip("type") => route_type(source),
