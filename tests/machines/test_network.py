@@ -307,6 +307,23 @@ class HostGateway(Case):
         self.assertNotRegex(self.cluster.shell("n1", "ip link; ip route"), r"trireme|trp|10\.")
 
 
+class SilentMaster(Case):
+    options = {"masters": 3}
+
+    def test_a_pods_idle_connection_is_reset(self) -> None:
+        pod = self.pod("a", "n1")
+
+        def connect_to_m3():
+            client = self.enterContext(pod.connect("10.96.0.1", 443, seconds=60))
+            flow = f"sport={client.getsockname()[1]} dport=443 src={LAN} dst={self.n1.ip} sport=6445 "
+            return flow in self.cluster.shell("n1", "cat /proc/net/nf_conntrack") and client
+
+        client = wait_for("a connection to m3", connect_to_m3)
+        self.cluster.shell("lan", f"""nft 'add table ip t; add chain ip t c {{ type filter hook output priority 0; }}
+            add rule ip t c ip daddr {self.n1.ip} tcp sport 6445 drop'""")
+        self.assertRaises(ConnectionResetError, client.recv, 1)
+
+
 def dig(pod, question):
     tools = cached("network-tools", images.network_tools)
     command = ["nsenter", f"--net={pod.namespace}", "chroot", tools, "dig", "+short", f"@{DNS}", *question.split()]

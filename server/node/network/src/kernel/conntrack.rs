@@ -1,4 +1,4 @@
-//! Deletes UDP flows and unanswered connections from the connection tracker. A client that keeps its port would go on sending to an
+//! Deletes stale UDP flows and TCP connections from the connection tracker. A client that keeps its port would go on sending to an
 //! endpoint that is gone.
 //!
 //! The numbers are those of `linux/netfilter/nfnetlink_conntrack.h`.
@@ -26,6 +26,7 @@ const SEEN_REPLY: u32 = 2;
 const TUPLE_IP: u16 = 1;
 const TUPLE_PROTO: u16 = 2;
 const PROTO_NUM: u16 = 1;
+pub(super) const TCP: u8 = 6;
 const UDP: u8 = 17;
 
 /// The attributes that hold one end of a flow.
@@ -36,6 +37,7 @@ struct End {
     port: u16,
 }
 
+const ORIGINAL_SOURCE: End = End { tuple: 1, v4: 1, v6: 3, port: 2 };
 const ORIGINAL_DESTINATION: End = End { tuple: 1, v4: 2, v6: 4, port: 3 };
 const REPLY_SOURCE: End = End { tuple: 2, v4: 1, v6: 3, port: 2 };
 
@@ -74,8 +76,33 @@ pub fn delete_unanswered(retired: &BTreeSet<Translation>) -> io::Result<()> {
     })
 }
 
+/// A TCP connection to a Service, as its client sees it.
+#[derive(Clone, Copy)]
+pub struct Connection {
+    pub client: SocketAddr,
+    pub frontend: SocketAddr,
+}
+
+/// Deletes the TCP connections that the rules have led to these endpoints, and returns them.
+pub fn delete_connections_to(endpoints: &BTreeSet<SocketAddr>) -> io::Result<Vec<Connection>> {
+    let mut deleted = Vec::new();
+    delete(&[], |flow| {
+        let is_stale = protocol(flow)? == TCP
+            && is_translated(number(flow, MARK)?)
+            && endpoints.contains(&address(flow, &REPLY_SOURCE)?);
+        if is_stale {
+            deleted.push(Connection {
+                client: address(flow, &ORIGINAL_SOURCE)?,
+                frontend: address(flow, &ORIGINAL_DESTINATION)?,
+            });
+        }
+        Some(is_stale)
+    })?;
+    Ok(deleted)
+}
+
 /// Lists the flows that match the attributes of `filter`, and deletes the stale ones.
-fn delete(filter: &[u8], is_stale: impl Fn(&[u8]) -> Option<bool>) -> io::Result<()> {
+fn delete(filter: &[u8], mut is_stale: impl FnMut(&[u8]) -> Option<bool>) -> io::Result<()> {
     let (reader, writer) = (Socket::new(NETLINK_NETFILTER)?, Socket::new(NETLINK_NETFILTER)?);
     reader.send(&request(GET, NLM_F_DUMP, &[&[0; SUBSYSTEM_HEADER][..], filter].concat()), 0)?;
     loop {

@@ -1,6 +1,7 @@
 //! The kernel's interfaces.
 
 pub mod arp;
+pub mod challenge_ack;
 pub mod conntrack;
 pub mod firewall;
 mod framing;

@@ -1,8 +1,10 @@
 //! The real kernel, each test in a network namespace of its own. `ip` and `nft` say what it has.
 
 use std::fs::File;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::io::{ErrorKind, Read};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::process::Command;
+use std::time::Duration;
 
 use api_kinds::networking::cidr::Family;
 use server_rule_planner::UdpFrontend;
@@ -10,7 +12,7 @@ use server_rule_planner::UdpFrontend;
 use super::netlink::{Neighbour, Netlink, Route, mac_of};
 use super::nft_monitor::{Monitor, generation};
 use super::route_monitor::RouteMonitor;
-use super::{conntrack, firewall, nft, sysctl};
+use super::{challenge_ack, conntrack, firewall, nft, sysctl};
 
 /// Whether the test goes on: in its namespace, which has the link `eth0` at 192.0.2.1/24.
 fn is_on_machine() -> bool {
@@ -189,7 +191,7 @@ async fn only_udp_flows_to_former_endpoints_are_deleted() {
         nft::apply(&format!("{chain}\nadd rule ip t c udp dport 53 dnat to {address}")).await.unwrap();
     };
     let assert_reaches = |server: &UdpSocket| {
-        server.set_read_timeout(Some(std::time::Duration::from_secs(30))).unwrap();
+        server.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
         client.send_to(b"?", frontend).unwrap();
         assert_eq!(server.recv(&mut [0]).unwrap(), 1);
     };
@@ -240,4 +242,28 @@ fn a_router_goes_on_accepting_advertisements() {
         shell("cd /proc/sys/net; cat ipv4/ip_forward ipv6/conf/all/forwarding ipv6/conf/eth0/accept_ra"),
         "1 1 2"
     );
+}
+
+#[test]
+fn an_idle_client_of_a_dead_endpoint_is_reset() {
+    if !is_on_machine() {
+        return;
+    }
+    shell("ip link set lo up; ip address add 2001:db8::1/64 dev eth0 nodad");
+    for (family, own, frontend) in [("ip", "192.0.2.1", "192.0.2.9"), ("ip6", "2001:db8::1", "2001:db8::9")] {
+        shell(&format!("nft 'add table {family} t; add chain {family} t c {{ type nat hook output priority -100; }}'"));
+        let servers = [(); 2].map(|()| TcpListener::bind((own, 0)).unwrap());
+        let endpoints = servers.each_ref().map(|server| server.local_addr().unwrap());
+        let [mut of_dead, of_living] = endpoints.map(|endpoint| {
+            shell(&format!("nft 'insert rule {family} t c tcp dport 443 ct mark set 0x54000000 dnat to {endpoint}'"));
+            TcpStream::connect((frontend, 443)).unwrap()
+        });
+
+        let connections = conntrack::delete_connections_to(&[endpoints[0]].into()).unwrap();
+        assert_eq!(connections.len(), 1);
+        challenge_ack::provoke(connections[0]).unwrap();
+        of_dead.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        assert_eq!(of_dead.read_exact(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset, "{family}");
+        assert!(of_living.take_error().unwrap().is_none());
+    }
 }

@@ -1,28 +1,54 @@
 //! The `kubernetes` Service. Its endpoints are the members, dead ones too, so each node tries them itself. When it reaches
 //! none, as with masters on its loopback or known by name, the agent relays connections to its own `--api` addresses.
 
+use std::collections::BTreeSet;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
 
 use super::probe;
+use crate::kernel::{challenge_ack, conntrack};
 use crate::state::State;
 
 /// For so long a dead master may get connections. A master of 1,000 nodes sees 200 probes a second.
 const PROBE_PERIOD: Duration = Duration::from_secs(5);
 
 pub async fn watch_reachability(state: Arc<State>) {
+    // The unreachable masters whose connections have been reset.
+    let mut dead = BTreeSet::new();
     loop {
         let masters = state.dataplane.read().cluster().masters();
-        let unreachable = probe::unreachable(masters).await;
-        state.dataplane.write().set_unreachable_masters(unreachable);
+        let unreachable = probe::unreachable(masters.clone()).await;
+        dead.retain(|master| unreachable.contains(master));
+        state.dataplane.write().set_unreachable_masters(unreachable.clone());
         if let Err(error) = state.commit().await {
             tracing::warn!("{error:#}");
+        } else if unreachable != masters {
+            // A master that refuses connections is shutting down, and ends its own.
+            let silent = probe::silent(&unreachable - &dead).await;
+            dead.extend(silent.iter().copied());
+            if !silent.is_empty()
+                && let Ok(Err(error)) = tokio::task::spawn_blocking(move || reset_connections(&silent)).await
+            {
+                tracing::warn!(%error, "connections to a silent master cannot be reset");
+            }
         }
         tokio::time::sleep(PROBE_PERIOD).await;
     }
+}
+
+/// A client that only watches would need up to 45 s to notice that its master is dead, and miss all changes meanwhile.
+fn reset_connections(masters: &BTreeSet<SocketAddr>) -> io::Result<()> {
+    let connections = conntrack::delete_connections_to(masters)?;
+    tracing::info!(?masters, count = connections.len(), "resetting the connections to silent masters");
+    let mut outcome = Ok(());
+    for connection in connections {
+        outcome = outcome.and(challenge_ack::provoke(connection));
+    }
+    outcome
 }
 
 pub async fn relay(mut client: TcpStream, masters: Vec<String>) -> io::Result<()> {

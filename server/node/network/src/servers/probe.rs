@@ -1,6 +1,7 @@
 //! Whether another machine's port answers.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -18,5 +19,17 @@ pub async fn connect(address: impl ToSocketAddrs) -> Option<TcpStream> {
 pub async fn unreachable(addresses: BTreeSet<SocketAddr>) -> BTreeSet<SocketAddr> {
     let probes =
         addresses.into_iter().map(|address| async move { connect(address).await.is_none().then_some(address) });
+    join_all(probes).await.into_iter().flatten().collect()
+}
+
+/// Those of some addresses whose machines do not even refuse a connection.
+pub async fn silent(addresses: BTreeSet<SocketAddr>) -> BTreeSet<SocketAddr> {
+    let probes = addresses.into_iter().map(|address| async move {
+        let is_silent = match tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(address)).await {
+            Ok(outcome) => outcome.is_err_and(|error| error.kind() == ErrorKind::HostUnreachable),
+            Err(_) => true,
+        };
+        is_silent.then_some(address)
+    });
     join_all(probes).await.into_iter().flatten().collect()
 }
