@@ -94,10 +94,12 @@ impl<'a> ElectionTimer<'a> {
 
 /// Runs until Raft stops.
 pub(super) async fn run(context: Context, voter: Arc<Voter>, mut events: mpsc::UnboundedReceiver<Event>) {
-    context.gate.opened().await;
     let timeouts = &*context.peers.timeouts;
     let mut server = context.raft.server_metrics();
     let mut timer = ElectionTimer::new(timeouts, server.borrow_watched().vote.leader_id);
+    // The wait for witnesses counts as the leader's silence. One that has a quorum refuses the pre-vote.
+    context.gate.opened().await;
+
     let mut event = None;
     loop {
         let now = server.borrow_watched().clone();
