@@ -314,7 +314,12 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
     let (notify, events) = mpsc::unbounded_channel();
     let voter = Arc::new(Voter::new(context.clone(), notify));
     let handlers = PeerHandlers {
-        append: AppendContext { member: context.clone(), broken, disk_space: responder.disk_space.clone() },
+        append: AppendContext {
+            member: context.clone(),
+            broken,
+            disk_space: responder.disk_space.clone(),
+            fence: responder.fence.clone(),
+        },
         voter: voter.clone(),
         batch,
         manager_window: node.manager_window.clone(),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use api_proto::peer as pb;
 use futures::stream::{self, BoxStream, StreamExt};
 use http_body_util::BodyExt;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -18,11 +19,12 @@ use tonic::{Request, Status, Streaming};
 
 use crate::context::Context;
 use crate::environment::PeerRequest;
+use crate::fence::Fence;
 use crate::log::entry::entry_size;
 use crate::maintenance::disk_space::{DiskSpace, FreeSpace};
 use crate::peer::convert;
 use crate::peer::headers::MessageHeaders;
-use crate::raft::raft_stopped;
+use crate::raft::{raft_stopped, read_state};
 use crate::timeouts::micros;
 use crate::types::{LeaderId, TypeConfig};
 
@@ -40,6 +42,7 @@ pub(crate) struct AppendContext {
     /// Gets the id of a peer whose stream broke.
     pub(crate) broken: mpsc::UnboundedSender<u64>,
     pub(crate) disk_space: Arc<DiskSpace>,
+    pub(crate) fence: Fence,
 }
 
 /// A callback for the size of each piece of a request's body. A large entry shows that its leader lives while it is still arriving.
@@ -133,6 +136,18 @@ pub(crate) fn answers(context: AppendContext, request: Request<Streaming<pb::App
 }
 
 impl AppendContext {
+    /// Whether the leader has an entry of a later term in the place of a committed one. openraft takes them for equal.
+    async fn contradicts_committed(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let raft = &self.member.raft;
+        let Some(committed) = raft.metrics().borrow_watched().local_committed else { return false };
+        let ids = request.prev_log_id.iter().chain(request.entries.iter().map(|entry| &entry.log_id));
+        let differs = ids.take_while(|id| id.index <= committed.index).any(|id| id.leader_id > committed.leader_id);
+
+        // A deposed leader may well have such an entry.
+        let leader = request.vote.leader_id;
+        differs && read_state(raft, move |state| state.vote_ref().leader_id <= leader).await == Some(true)
+    }
+
     fn report(&self) -> pb::FollowerReport {
         let Context { peers, leader_contact, status, .. } = &self.member;
         pb::FollowerReport {
@@ -157,6 +172,12 @@ impl AppendRequests {
         let needs_no_answer = message.as_ref().is_ok_and(|message| message.needs_no_answer);
         let request = message.and_then(|message| self.accept(message));
         let request = request.map_err(|status| self.shared.lock().failure = Some(status)).ok()?;
+        if self.context.contradicts_committed(&request).await {
+            self.context
+                .fence
+                .diverged("the leader lacks entries that this member has committed: another disk went back in time");
+            return None;
+        }
 
         let mut permit = None;
         if !request.entries.is_empty() {

@@ -138,3 +138,35 @@ async fn a_restored_member_that_starts_isolated_hears_its_witness() {
     assert!(who == victim && why.contains("went back in time"), "{who}: {why}");
     assert!(sees(cluster.node(lagging), "n21").await);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_witness_that_returns_too_late_keeps_its_copy() {
+    let (mut cluster, exits) = Cluster::new_with_exits(3);
+    cluster.start_all().await;
+    let witness = cluster.leader().await;
+    let victim = witness % 3 + 1;
+    let lagging = victim % 3 + 1;
+    cluster.create_one(lagging).await;
+    cluster.stop(lagging).await;
+    let copy = copy_and_write_more(&mut cluster, victim).await;
+    cluster.stop(witness).await;
+    copy_folder(&copy, &cluster.config(victim).data_dir);
+    for id in [victim, lagging] {
+        cluster.start_one(id).await;
+    }
+    // Until their log is longer than the witness's, and of a later term.
+    for id in [victim, lagging].repeat(4) {
+        cluster.node(id).transfer(id, Instant::now() + TIMEOUT).await.expect("a new term");
+        for _ in 0..5 {
+            cluster.create_one(id).await;
+        }
+    }
+
+    cluster.start_one(witness).await;
+    let (who, why) = wait_for("the fence", || exits.lock().expect("a list").first().cloned()).await;
+    assert!(who == witness && why.contains("the leader lacks entries"), "{who}: {why}");
+    cluster.kill(witness).await;
+    cluster.start_one(witness).await;
+    cluster.wait_rejoined(witness).await;
+    assert!(cluster.config(witness).data_dir.join(format!("diverged-{witness}/log")).exists());
+}
