@@ -80,7 +80,7 @@ impl fmt::Display for Loss {
             Self::Damage(why) => f.write_str(why),
             Self::LogDeleted => f.write_str("its data directory has a member id, but the log is gone"),
             Self::Emptied => f.write_str(
-                "its data directory is empty, but its member list shows that it had a cluster (mount the disk with the data; or to \
+                "its data directory is empty, but its member list shows that it had a cluster (stop it, and mount the disk with the data; or to \
                  start an empty cluster on purpose, delete the file NAME.members in its --tls-dir)",
             ),
             Self::ForeignLog => f.write_str("it has joined with a new id, and its data directory has another member's data"),

@@ -11,6 +11,7 @@ use raft_log::Identity;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
+use crate::admission::empty_folder::EmptyFolder;
 use crate::admission::facts;
 use crate::admission::gate::Gate;
 use crate::admission::inquiry::{ASK_EVERY, Inquiry};
@@ -41,12 +42,18 @@ pub(crate) struct Identified {
 
 /// The data directory of a starting member.
 pub(crate) enum Directory {
+    Empty(EmptyFolder),
     Opened(Box<OpenedData>),
     Fenced(FencedFolder, String),
 }
 
 impl Directory {
     pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<Self, OpenError> {
+        if shared.hooks.environment.is_none()
+            && let Some(folder) = EmptyFolder::lock(config).await?
+        {
+            return Ok(Self::Empty(folder));
+        }
         match data_folder::open(config, shared).await {
             Ok(data) => Ok(Self::Opened(Box::new(data))),
             Err(OpenError::Fenced(why)) => Ok(Self::Fenced(FencedFolder::lock(config).await?, why)),
@@ -56,6 +63,7 @@ impl Directory {
 
     pub(crate) fn identity(&self) -> &Identity {
         match self {
+            Self::Empty(folder) => &folder.identity,
             Self::Opened(data) => &data.identity,
             Self::Fenced(folder, _) => &folder.identity,
         }
@@ -66,6 +74,7 @@ impl Directory {
         let birth = Birth::new(self.identity().birth);
         let listed = config.member_list.stored;
         match self {
+            Self::Empty(_) => Disk { birth, listed, ..Disk::default() },
             Self::Opened(data) => {
                 Disk { id, birth, has_vote: data.log.disk().vote().is_some(), last: data.last(), listed, damage: None }
             }
@@ -76,7 +85,7 @@ impl Directory {
     /// Why a member that needs an id cannot use this directory.
     fn defect(&self) -> &str {
         match self {
-            Self::Opened(_) => "its data directory is empty",
+            Self::Empty(_) | Self::Opened(_) => "its data directory is empty",
             Self::Fenced(_, why) => why,
         }
     }
@@ -84,7 +93,7 @@ impl Directory {
     fn membership(&self) -> StoredMembership {
         match self {
             Self::Opened(data) => data.state.machine.membership(),
-            Self::Fenced(..) => StoredMembership::default(),
+            Self::Empty(_) | Self::Fenced(..) => StoredMembership::default(),
         }
     }
 
@@ -116,6 +125,9 @@ pub(crate) async fn identify(
     let mut has_announced = false;
 
     loop {
+        if let Directory::Empty(folder) = &directory {
+            folder.check_unchanged().await?;
+        }
         let mut decision = match inquiry.admission.stage() {
             Stage::Admitted => break,
             Stage::Checking => match timeout(FIRST_REPLIES, first_replies(&mut inquiry, &peers, &log)).await {
@@ -170,6 +182,11 @@ pub(crate) async fn identify(
 
     let id = inquiry.admission.id().expect("a member that checks or is admitted has an id").get();
     let mut data = match directory {
+        Directory::Empty(folder) => {
+            folder.check_unchanged().await?;
+            drop(folder);
+            data_folder::open(config, shared).await?
+        }
         Directory::Opened(data) => *data,
         Directory::Fenced(folder, why) => {
             folder.rebuild(id, &why).await?;
@@ -197,6 +214,10 @@ async fn fence(config: &NodeConfig, directory: Directory, loss: &Loss, has_peers
     tracing::error!("this member is fenced: {why}; it serves nothing until it has rejoined");
     let folder = match directory {
         Directory::Fenced(folder, _) => folder,
+        Directory::Empty(folder) => {
+            drop(folder);
+            FencedFolder::lock(config).await?
+        }
         Directory::Opened(data) => {
             data.close().await?;
             FencedFolder::lock(config).await?

@@ -94,14 +94,41 @@ async fn a_new_id_never_resumes_another_members_log() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_that_only_waited_may_join_another_cluster() {
-    let mut cluster = Cluster::new(1);
-    let mut config = cluster.config(1);
-    fs::create_dir_all(&config.data_dir).unwrap();
-    Identity { cluster: "lost".to_owned(), member: 0, birth: 7 }.write(&config.data_dir).unwrap();
-    config.id = 2;
-    config.initial_members.clear();
-    cluster.nodes[0] = Some(cluster.try_start(config).await.unwrap());
-    assert_eq!(cluster.node(1).cluster_id(), "test");
+    for is_founder in [false, true] {
+        let mut cluster = Cluster::new(1);
+        let mut config = cluster.config(1);
+        fs::create_dir_all(&config.data_dir).unwrap();
+        Identity { cluster: "lost".to_owned(), member: 0, birth: 7 }.write(&config.data_dir).unwrap();
+        if !is_founder {
+            config.id = 2;
+            config.initial_members.clear();
+        }
+        cluster.nodes[0] = Some(cluster.try_start(config).await.unwrap());
+        assert_eq!(cluster.node(1).cluster_id(), "test");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_disk_that_arrives_under_a_waiting_member_is_not_touched() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.create(1, "kept").await.unwrap();
+    for id in 1..=3 {
+        cluster.stop(id).await;
+    }
+    let data = cluster.config(1).data_dir;
+    fs::rename(&data, data.with_extension("disk")).unwrap();
+
+    let mount = async {
+        wait_for("it waits", || data.join("identity").exists().then_some(())).await;
+        assert!(!data.join("log").exists() && !data.join("state").exists(), "no database is open");
+        fs::rename(&data, data.with_extension("below")).unwrap();
+        fs::rename(data.with_extension("disk"), &data).unwrap();
+    };
+    let (started, ()) = tokio::join!(cluster.try_start(cluster.config(1)), mount);
+    assert!(started.is_err());
+
+    cluster.start_all().await;
+    assert!(cluster.node(1).id() == 1 && sees(cluster.node(1), "kept").await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

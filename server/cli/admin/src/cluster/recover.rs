@@ -69,6 +69,9 @@ impl Recover {
             survivor.cluster_id
         );
         say!("Once you have checked the data, add each of them again with `trireme cluster add --name NAME`.");
+        say!(
+            "One that starts with --member, as in Compose, needs only an empty data directory and --cluster-id={cluster_id}."
+        );
         Ok(())
     }
 }

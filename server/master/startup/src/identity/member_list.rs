@@ -61,10 +61,10 @@ impl MemberList {
         config.timing = config.timing.with_founding_delay(&config.peer_address);
 
         let cluster_id = content["clusterId"].as_str().unwrap_or_default();
-        // A restored or recovered data directory belongs to a new cluster.
+        // A restored or recovered data directory belongs to a new cluster. One that has only waited belongs to none.
         let is_same_cluster = match &identity {
-            Some(identity) => identity.cluster == cluster_id,
-            None => content["configuredClusterId"] == config.cluster_id.as_str() || config.cluster_id == cluster_id,
+            Some(identity) if has_id || config.data_dir.join("state").exists() => identity.cluster == cluster_id,
+            _ => content["configuredClusterId"] == config.cluster_id.as_str() || config.cluster_id == cluster_id,
         };
         if cluster_id.is_empty() || !is_same_cluster {
             return Ok(list);
