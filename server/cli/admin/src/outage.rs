@@ -1,13 +1,19 @@
 //! What the reachable masters know while none leads: who runs, who lacks its data, who has the latest, and the safe next step.
 
+use std::time::Duration;
+
 use api_json::Value;
 use api_kube::{Client, Error, Options};
 use futures::FutureExt;
 use futures::future::select_ok;
+use tokio::time::{Instant, timeout_at};
 use trireme_install::Installation;
 use trireme_operations::monitoring::cluster::{self, ClusterReport, MemberReport};
 
-/// Gets the cluster report from the address that answers first. It needs no quorum.
+/// A master answers within this time, of which it waits 1.5 s for silent ones.
+const REPORT_WAIT: Duration = Duration::from_millis(1900);
+
+/// Gets the cluster report, which needs no quorum. A master that sees no leader may be cut off, so the other addresses get their time.
 pub(crate) async fn fetch_report(access: &Options) -> Result<Value, Error> {
     let mut endpoints = access.endpoints.clone();
     // Only a leader holds the virtual address.
@@ -23,7 +29,22 @@ pub(crate) async fn fetch_report(access: &Options) -> Result<Value, Error> {
 
     let ask =
         async |endpoint| Client::new(Options { endpoints: vec![endpoint], ..access.clone() })?.get(cluster::PATH).await;
-    Ok(select_ok(endpoints.into_iter().map(|endpoint| ask(endpoint).boxed_local())).await?.0)
+    let deadline = Instant::now() + REPORT_WAIT;
+    let (mut best, mut pending) = select_ok(endpoints.into_iter().map(|endpoint| ask(endpoint).boxed_local())).await?;
+    while !rank(&best).0
+        && !pending.is_empty()
+        && let Ok(Ok((report, rest))) = timeout_at(deadline, select_ok(pending)).await
+    {
+        best = std::cmp::max_by_key(report, best, rank);
+        pending = rest;
+    }
+    Ok(best)
+}
+
+/// Whether a report shows a leader, and how many running masters.
+fn rank(report: &Value) -> (bool, usize) {
+    let cluster: ClusterReport = api_json::from_value(report.clone()).unwrap_or_default();
+    (Outage::of(&cluster).is_none(), cluster.members.iter().filter(|member| member.report.is_some()).count())
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,7 +153,7 @@ impl<'a> Outage<'a> {
             None => "restore a backup: docs/operate/lost-cluster.md".to_owned(),
         };
         format!(
-            "if the disks of {} are only unmounted, mount them and restart those masters. Otherwise {otherwise}",
+            "if the disks of {} are only unmounted, stop those masters, mount the disks, and start them. Otherwise {otherwise}",
             names(MemberState::NoData)
         )
     }

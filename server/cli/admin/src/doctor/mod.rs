@@ -93,6 +93,7 @@ async fn check_cluster(
     if let Some(own) = own_master {
         let member = cluster.iter().flat_map(|it| &it.members).find(|member| member.name == own.name);
         own_master::check_files(member.and_then(|it| it.report.as_ref()), findings);
+        own_master::check_diverged(own, findings);
     }
     if let (Some(own), Err(_)) = (own_master, &cluster) {
         own_master::check_data(own, findings);

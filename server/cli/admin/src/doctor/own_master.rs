@@ -32,12 +32,24 @@ pub fn check_files(report: Option<&MasterReport>, findings: &mut Findings) {
     }
 }
 
+/// Names the copies that were set aside because they differed from the other masters' data.
+pub fn check_diverged(installation: &Installation, findings: &mut Findings) {
+    let entries = std::fs::read_dir(installation.data_dir()).into_iter().flatten().flatten();
+    for copy in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("diverged-")) {
+        let text = format!(
+            "{} differed from the other masters, and may have writes that the cluster lacks",
+            copy.path().display()
+        );
+        findings.problem("data", text, "check that nothing is missing; then move it elsewhere, or delete it");
+    }
+}
+
 /// Explains a master that does not answer because its data directory is empty.
 pub fn check_data(installation: &Installation, findings: &mut Findings) {
     let data_dir = installation.data_dir();
     if Identity::read(&data_dir).is_ok_and(|identity| identity.is_none_or(|it| it.member == 0)) {
         let text = format!("{} has lost its data: {} holds no member", installation.name, data_dir.display());
-        let advice = "mount its disk, or start the other masters. If neither exists, restore a backup: docs/operate/lost-data-directory.md";
+        let advice = "stop it and mount its disk, or start the other masters. If neither exists, restore a backup: docs/operate/lost-data-directory.md";
         findings.problem("data", text, advice);
     }
 }

@@ -60,9 +60,9 @@ pub struct MemberReport {
 }
 
 impl MemberReport {
-    pub(super) fn set_lacks_data(&mut self, why: Option<String>) {
+    pub(super) fn set_lacks_data(&mut self, why: String) {
         self.lacks_data = true;
-        self.error = why;
+        self.error = Some(why);
     }
 }
 
@@ -121,7 +121,9 @@ pub(super) async fn ask(
         Ok::<_, api_kube::Error>((report, answer))
     };
     match tokio::time::timeout(ANSWER_LIMIT, asking).await {
-        Ok(Ok((report, _))) if report.lacks_data.is_some() => member.set_lacks_data(report.lacks_data),
+        Ok(Err(api_kube::Error::Refused { reason, message, .. })) if reason == super::waiting::NO_DATA => {
+            member.set_lacks_data(message)
+        }
         Ok(Ok((report, answer))) => (member.report, member.history) = (Some(report), answer),
         Ok(Err(error)) => member.error = Some(error.to_string()),
         Err(_) => member.error = Some(format!("no answer within {} ms", ANSWER_LIMIT.as_millis())),

@@ -143,7 +143,6 @@ impl MasterStatus {
             term: status.term,
             last_index: progress.last_index,
             last_term: Some(self.node.log_end().leader.term),
-            lacks_data: None,
             committed_index: progress.committed_index,
             applied_index: status.applied_index,
             snapshot_index: progress.snapshot_index,

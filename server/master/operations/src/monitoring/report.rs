@@ -41,9 +41,6 @@ pub struct MasterReport {
     pub last_index: u64,
     /// The term of that entry. Releases up to 0.4.0 do not say.
     pub last_term: Option<u64>,
-    /// Why it has no usable data, while it waits for a quorum to add it. It then reports only this and its name.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub lacks_data: Option<String>,
     /// Last entry that it knows to be committed.
     pub committed_index: u64,
     /// Highest log index applied.

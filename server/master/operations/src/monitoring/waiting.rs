@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use api_json::{Value, json};
 use api_kube::{Client, Options};
 use axum::extract::{Request, State};
+use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::get;
 use axum::{Json, Router, middleware};
@@ -13,7 +15,10 @@ use trireme_metrics::routes::observers_only;
 use trireme_pki::credentials::MasterIdentity;
 
 use super::cluster::{self, ClusterQuery, ClusterReport, MemberReport};
-use super::report::{self, MasterReport};
+use super::report;
+
+/// The reason with which such a master refuses to report.
+pub(super) const NO_DATA: &str = "NoData";
 
 /// What such a master knows.
 pub struct WaitingMaster {
@@ -42,8 +47,10 @@ async fn refuse(request: Request) -> Response {
     unavailable("this master has no usable data, and waits for the others; see `trireme cluster status`", &request)
 }
 
-async fn master_report(State(master): State<Arc<WaitingMaster>>) -> Json<MasterReport> {
-    Json(MasterReport { name: master.name.clone(), lacks_data: Some(master.why.clone()), ..MasterReport::default() })
+/// An error, so that a master of an earlier release does not count this one as running.
+async fn master_report(State(master): State<Arc<WaitingMaster>>) -> (StatusCode, Json<Value>) {
+    let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": 409, "reason": NO_DATA, "message": master.why.as_str()});
+    (StatusCode::CONFLICT, Json(status))
 }
 
 async fn cluster_report(State(master): State<Arc<WaitingMaster>>) -> Json<ClusterReport> {
@@ -53,7 +60,7 @@ async fn cluster_report(State(master): State<Arc<WaitingMaster>>) -> Json<Cluste
 
 async fn report_of(master: &WaitingMaster, mut member: MemberReport) -> MemberReport {
     if member.name == master.name {
-        member.set_lacks_data(Some(master.why.clone()));
+        member.set_lacks_data(master.why.clone());
         return member;
     }
     let MasterIdentity { ca_pem, pair } = master.identity.clone();
