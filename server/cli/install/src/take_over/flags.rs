@@ -44,6 +44,7 @@ const API_SERVER: Rules = Rules {
         ("audit-log-format", "json"),
         ("etcd-prefix", "/registry"),
         ("secure-port", "6443"),
+        ("service-account-extend-token-expiration", "true"),
         ("service-account-lookup", "true"),
         ("tls-min-version", "VersionTLS12"),
     ],
