@@ -330,10 +330,7 @@ fn serve(
         let (data_dir, name) = (node.data_dir.clone(), node.name.clone());
         let certificates = Arc::new(ActiveCertificates::default());
         credentials.publish(&certificates);
-        let mut members = member_list.as_ref().map(MemberList::members).unwrap_or_default();
-        if members.is_empty() {
-            members.extend(node.initial_members.iter().cloned().map(Into::into));
-        }
+        let members = member_list.as_ref().map(|list| list.members(&node.initial_members)).unwrap_or_default();
         let hooks = Hooks::default();
         let port = WaitingPort { name: &name, members, files: &files, lacks_data: hooks.lacks_data.subscribe() };
         let opening = port.beside(waiting_port::share(&api_listener), Box::pin(readiness::open_store(node, hooks)));

@@ -33,7 +33,11 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
     }
     let voters = cluster.members.iter().filter(|member| member.voter).count();
     let Some(leader) = reports.iter().find(|report| report.leads) else {
-        return findings.problem("quorum", "the leader does not answer", "run this again in a few seconds");
+        return findings.problem(
+            "quorum",
+            "the leader is heard, but accepts no connection",
+            "if this lasts, open its ports to the other masters",
+        );
     };
     findings.otherwise(
         "quorum",
@@ -88,7 +92,10 @@ fn report_unready(member: &MemberReport, findings: &mut Findings) {
         MemberState::Running => {
             "open the peer ports between it and the leader in both directions, and read its log".to_owned()
         }
-        MemberState::NoData => "it rejoins by itself; if this lasts, its log says why not".to_owned(),
+        MemberState::NoData => {
+            "it rejoins by itself, unless the cluster was recovered (docs/operate/lost-quorum.md); its log says why not"
+                .to_owned()
+        }
         MemberState::Silent => format!(
             "start it, and open {peer_address} and {api_address} to the other masters. If it is gone for good: docs/operate/lost-master.md"
         ),
@@ -167,7 +174,7 @@ mod tests {
         }}]});
         for (field, value, expected) in [
             ("term", json!(1), None),
-            ("leads", json!(false), Some("the leader does not answer")),
+            ("leads", json!(false), Some("the leader is heard, but accepts no connection")),
             ("hearsQuorum", json!(false), Some("no master leads")),
             ("ready", json!(false), Some("m1 does not serve")),
             ("isStoreFull", json!(true), Some("the memory budget of m1")),

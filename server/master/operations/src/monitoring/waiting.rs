@@ -44,7 +44,7 @@ pub fn router(master: WaitingMaster) -> Router {
 }
 
 async fn refuse(request: Request) -> Response {
-    unavailable("this master has no usable data, and waits for the others; see `trireme cluster status`", &request)
+    unavailable("this master has no usable data, and waits for the others; see `trireme doctor`", &request)
 }
 
 /// An error, so that a master of an earlier release does not count this one as running.

@@ -78,8 +78,8 @@ impl MemberList {
         Ok(list)
     }
 
-    pub(crate) fn members(&self) -> Vec<MemberReport> {
-        members(&self.content)
+    pub(crate) fn members(&self, founders: &[Member]) -> Vec<MemberReport> {
+        members(&self.content, founders)
     }
 
     /// Keeps the file current for as long as the store runs.
@@ -129,14 +129,20 @@ fn member_value(member: &Member) -> Value {
     json!({"id": member.id, "name": name, "peerAddress": peer_address, "apiAddress": api_address, "voter": member.voter})
 }
 
-/// Whom a master without data asks for `trireme cluster status`. Lists of releases up to 0.4.0 name nobody.
-fn members(content: &Value) -> Vec<MemberReport> {
-    api_json::from_value(content["members"].clone()).unwrap_or_default()
+/// Whom a master without data asks for `trireme cluster status`. Lists of releases up to 0.4.0 have only peer addresses. If these
+/// are not the founders', it asks nobody: advice from a part of the members could overlook the only copy.
+fn members(content: &Value, founders: &[Member]) -> Vec<MemberReport> {
+    if let Ok(listed) = api_json::from_value(content["members"].clone()) {
+        return listed;
+    }
+    let peers: Vec<String> = api_json::from_value(content["peers"].clone()).unwrap_or_default();
+    let has_grown = peers.iter().any(|peer| founders.iter().all(|founder| founder.peer_address != *peer));
+    if has_grown { Vec::new() } else { founders.iter().cloned().map(Into::into).collect() }
 }
 
 /// The same, for a master that does not know its cluster's id yet.
 pub(super) fn read_members(directory: &Path, name: &str) -> Vec<MemberReport> {
-    members(&read(&path(directory, name)).unwrap_or_default())
+    members(&read(&path(directory, name)).unwrap_or_default(), &[])
 }
 
 /// The data directory that a recorded position belongs to. Ids and births have 64 bits, which JSON's numbers may not.
@@ -168,4 +174,22 @@ fn write_durably(path: &Path, text: &str) -> Result<()> {
     trireme_pki::write_public(path, text.as_bytes())?;
     let synced = std::fs::File::open(path.with_file_name(".")).and_then(|directory| directory.sync_all());
     synced.with_context(|| format!("syncing the directory of {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn founders_stand_in_only_for_a_list_without_others() {
+        let founders = ["a:1", "b:1"].map(|address| Member { peer_address: address.to_owned(), ..Member::default() });
+        for (content, expected) in [
+            (Value::Null, 2),
+            (json!({"peers": ["b:1"]}), 2),
+            (json!({"peers": ["b:1", "c:1"]}), 0),
+            (json!({"peers": ["c:1"], "members": [{"name": "c"}]}), 1),
+        ] {
+            assert_eq!(members(&content, &founders).len(), expected, "{content}");
+        }
+    }
 }
