@@ -40,7 +40,7 @@ pub(crate) async fn run(name: String, number: u32, client: Client, behaviour: Be
     tracing::info!(node = machine.name, "registered");
     counts.registered.inc();
     let pods = pods::run(&machine, number, &client, &behaviour, |_| false);
-    tokio::join!(heartbeat(&machine, number, &uid, &client, &counts), pods);
+    tokio::join!(heartbeat(&machine, number, uid, &client, &counts), pods);
 }
 
 /// Registers, for as long as it takes, and returns the Node's uid.
@@ -68,20 +68,22 @@ async fn report(machine: &Machine, client: &Client) -> Result<Value, Error> {
     client.merge(&path, typed!(Node { status: machine.status(now_us()) }).json()).await
 }
 
-/// Renews the Lease, and reports a status anew that others have called unknown.
-async fn heartbeat(machine: &Machine, number: u32, uid: &str, client: &Client, counts: &AgentMetrics) {
+/// Renews the Lease, and reports a status anew that others have called unknown. `uid` follows the Node: the garbage collector
+/// deletes a Lease that an earlier Node owns.
+async fn heartbeat(machine: &Machine, number: u32, mut uid: String, client: &Client, counts: &AgentMetrics) {
     let period = Duration::from_micros(LEASE_RENEW_US.unsigned_abs());
     let mut tick = tokio::time::interval(period);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        let renewed = renew(machine, uid, client).await;
+        let renewed = renew(machine, &uid, client).await;
         counts.renewed(renewed.is_ok());
         if let Err(error) = renewed {
             tracing::warn!(node = machine.name, %error, "cannot renew the lease");
         }
         match client.get(&format!("/api/v1/nodes/{}", machine.name)).await.map(Node::from_json) {
             Ok(node) if node.status().conditions().is_true("Ready") => {
+                node.metadata().uid().clone_into(&mut uid);
                 tend_volumes(machine, &node, client).await;
                 if let Some(patch) = extended_resources(&node) {
                     // Repeated at the next heartbeat.
@@ -89,7 +91,7 @@ async fn heartbeat(machine: &Machine, number: u32, uid: &str, client: &Client, c
                 }
             }
             Ok(_) => drop(report(machine, client).await),
-            Err(error) if error.code() == 404 => drop(register(machine, number, client).await),
+            Err(error) if error.code() == 404 => uid = register(machine, number, client).await,
             Err(error) => tracing::warn!(node = machine.name, %error, "cannot read the node"),
         }
     }

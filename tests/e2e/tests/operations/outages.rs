@@ -66,7 +66,9 @@ async fn only_an_uninstalled_master_starts_empty_and_nodes_return() -> Result<()
     fs::remove_file(at("installation.json"))?;
 
     cluster.start("m1")?;
-    let empty = wait_for_answer(&cluster, 0, LEASE, |_| true).await?;
+    let node = wait_for_answer(&cluster, 0, "/api/v1/nodes/node-1", |_| true).await?;
+    let is_owned = |lease: &Value| lease["metadata"]["ownerReferences"][0]["uid"] == node["metadata"]["uid"];
+    let empty = wait_for_answer(&cluster, 0, LEASE, is_owned).await?;
     assert_ne!(empty["metadata"]["uid"], real["metadata"]["uid"]);
 
     cluster.local(&["stop", "m1"])?;
