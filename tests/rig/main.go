@@ -29,12 +29,12 @@ var profiles = map[string]profile{
 
 // Each part gets a new cluster.
 var parts = map[string]func(*world){
-	"speed": speed, "failover": failover, "snapshot": snapshot, "kube": kube,
+	"speed": speed, "failover": failover, "snapshot": snapshot, "kube": kube, "outages": outages,
 	"start": start, "faults": faults, "burst": burst, "grow": grow,
 }
 
 var (
-	only     = flag.String("only", "speed,failover,snapshot,kube", "parts; there are also start, faults, burst and grow")
+	only     = flag.String("only", "speed,failover,snapshot,kube", "parts; there are also start, outages, faults, burst and grow")
 	programs = flag.String("programs", "trireme,etcd", "columns; etcd-tuned has the timers that etcd's manual gives for the round trip")
 	members  = flag.Int("members", 3, "3 or 5")
 	rtt      = flag.Float64("rtt", -1, "all round trips, ms, in place of the profile's")
