@@ -9,14 +9,7 @@ updates:
         update-types: [minor, patch]
         # Consensus and storage get pull requests of their own.
         exclude-patterns: ["openraft*", "*rocksdb*"]
-  - package-ecosystem: gomod
-    directory: /api/client/go
-    schedule:
-      interval: monthly
-  - package-ecosystem: pip
-    directory: /api/client/python
-    schedule:
-      interval: monthly
+  # Not the client libraries for Go and Python: their versions are the lowest that users may have.
   - package-ecosystem: github-actions
     directories: [/, /.github/actions/setup]
     schedule:

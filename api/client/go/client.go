@@ -8,8 +8,7 @@ import (
 	"cmp"
 	"context"
 	cryptorand "crypto/rand"
-	"crypto/tls"
-	"crypto/x509"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -50,16 +49,25 @@ var leaseCalls = []string{"Store/GrantLease", "Store/RenewLease", "Store/RevokeL
 
 type requestIDKey struct{}
 
-// WithRequestID gives a write this id in place of a random one. An id is printable ASCII.
+// WithRequestID gives a write this id in place of a random one. An id is printable ASCII. An earlier call may have had
+// it, so a write that gets no master's decision has an unknown outcome, even if this call sent nothing.
 func WithRequestID(ctx context.Context, id string) context.Context {
 	return context.WithValue(ctx, requestIDKey{}, id)
 }
 
+func randomID() string {
+	var id [16]byte
+	if _, err := cryptorand.Read(id[:]); err != nil {
+		panic(err)
+	}
+	return hex.EncodeToString(id[:])
+}
+
 // Client speaks to one master at a time, and is safe for concurrent use. A master's refusal is a gRPC status.
 type Client struct {
-	config Config
-	tls    *tls.Config
-	proxy  *url.URL
+	config       Config
+	certificates *certificates
+	proxy        *url.URL
 
 	mutex    sync.Mutex
 	master   int
@@ -81,29 +89,18 @@ func New(config Config) (*Client, error) {
 	if len(config.Masters) == 0 {
 		return nil, errors.New("masters must not be empty")
 	}
-	security := &tls.Config{ServerName: config.ServerName}
-	if len(config.CA) > 0 {
-		security.RootCAs = x509.NewCertPool()
-		if !security.RootCAs.AppendCertsFromPEM(config.CA) {
-			return nil, errors.New("the CA has no certificate")
-		}
-	}
-	if len(config.Certificate) > 0 {
-		pair, err := tls.X509KeyPair(config.Certificate, config.Key)
-		if err != nil {
-			return nil, err
-		}
-		security.Certificates = []tls.Certificate{pair}
+	certificates, err := newCertificates(config)
+	if err != nil {
+		return nil, err
 	}
 	var proxy *url.URL
 	if config.ProxyURL != "" {
-		var err error
 		if proxy, err = url.Parse(config.ProxyURL); err != nil || proxy.Scheme != "http" {
 			return nil, errors.New("proxy-url must be a URL that begins with http://")
 		}
 	}
 	config.Timeout = cmp.Or(config.Timeout, time.Minute)
-	return &Client{config: config, tls: security, proxy: proxy, master: rand.N(len(config.Masters))}, nil
+	return &Client{config: config, certificates: certificates, proxy: proxy, master: rand.N(len(config.Masters))}, nil
 }
 
 // Close ends all calls and watches.
@@ -153,6 +150,15 @@ func (c *Client) failOver(failed *connection) {
 	}
 }
 
+// renewIdentity leaves a connection whose certificate may have expired, so that the files are read again. It reports whether it did.
+func (c *Client) renewIdentity(conn *connection, err error) bool {
+	mayBeRenewed := status.Code(err) == codes.Unauthenticated && c.config.pemFiles[string(c.config.Certificate)] != ""
+	if mayBeRenewed {
+		c.failOver(conn)
+	}
+	return mayBeRenewed
+}
+
 // hasEnded reports whether a context has ended. gRPC can notice a deadline before the context's timer fires.
 func hasEnded(ctx context.Context) bool {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 {
@@ -189,7 +195,7 @@ func write[Response any](ctx context.Context, c *Client, method string, request 
 		return nil, status.Error(codes.InvalidArgument, "a request id must be printable ASCII")
 	}
 	return call[Response](ctx, c, &invocation{
-		method: method, request: request, isWrite: true, id: cmp.Or(id, cryptorand.Text()), isIDOptional: id == "",
+		method: method, request: request, isWrite: true, id: cmp.Or(id, randomID()), isIDOptional: id == "", mayBeResend: id != "",
 	})
 }
 
@@ -203,17 +209,22 @@ type invocation struct {
 
 	wasSent      bool
 	mayBeApplied bool
+	// An earlier call may have had the id, and no master has decided on this one.
+	mayBeResend bool
 }
 
 func call[Response any](ctx context.Context, c *Client, in *invocation) (*Response, error) {
 	if hasEnded(ctx) {
+		if in.mayBeResend {
+			return nil, &OutcomeUnknownError{RequestID: in.id, Err: contextError(ctx, nil)}
+		}
 		return nil, contextError(ctx, nil)
 	}
 	response := new(Response)
 	switch err := c.invoke(ctx, in, response); {
 	case err == nil:
 		return response, nil
-	case in.mayBeApplied:
+	case in.mayBeApplied || in.mayBeResend:
 		return nil, &OutcomeUnknownError{RequestID: in.id, Err: err}
 	case in.wasSent || err == ErrClosed || errors.Is(err, context.Canceled):
 		return nil, err
@@ -233,6 +244,7 @@ func (c *Client) invoke(ctx context.Context, in *invocation, response any) error
 		limit = max(pauseMax, min(silenceLimit, time.Until(deadline)/leaseAttempts))
 	}
 	trust := trustCheck{masters: len(c.config.Masters)}
+	hasJustRenewed := false
 
 	for timeouts := 0; ; {
 		attempt, conn, err := c.prepare(ctx)
@@ -262,8 +274,12 @@ func (c *Client) invoke(ctx context.Context, in *invocation, response any) error
 			limit = c.config.Timeout
 			continue
 		}
+		if hasJustRenewed = !hasJustRenewed && c.renewIdentity(conn, err); hasJustRenewed {
+			continue
+		}
 		if !isTransient(err, trailer) {
 			conn.silentSince.Store(nil)
+			in.mayBeResend = false
 			in.mayBeApplied = in.mayBeApplied && slices.Contains(inconclusive, code)
 			return err
 		}

@@ -29,8 +29,11 @@ type Config struct {
 	Timeout time.Duration
 	// ServerName is the name in the masters' certificates, if that is not their host.
 	ServerName string
-	// ProxyURL is an http:// proxy to connect through.
+	// ProxyURL is an http:// proxy to connect through. Without one, HTTPS_PROXY is tried for a master that is not reached directly.
 	ProxyURL string
+
+	// The file that each PEM text came from, to be read again. A text that the program has replaced has none.
+	pemFiles pemFiles
 }
 
 // FromEnvironment reads KUBECONFIG, else the pod's ServiceAccount, else ~/.kube/config.
@@ -53,8 +56,9 @@ func FromEnvironment() (config Config, err error) {
 
 // FromServiceAccount reads a directory with ca.crt and token.
 func FromServiceAccount(directory, master string) (Config, error) {
-	ca, err := os.ReadFile(filepath.Join(directory, "ca.crt"))
-	return Config{Masters: []string{master}, CA: ca, TokenFile: filepath.Join(directory, "token")}, err
+	files := pemFiles{}
+	ca, err := files.read(filepath.Join(directory, "ca.crt"))
+	return Config{Masters: []string{master}, CA: ca, TokenFile: filepath.Join(directory, "token"), pemFiles: files}, err
 }
 
 type fields map[string]any
@@ -145,10 +149,11 @@ func FromKubeconfig(path string) (Config, error) {
 		}
 	}
 	var failures []error
+	files := pemFiles{}
 	pem := func(from fields, name string) []byte {
 		data, err := base64.StdEncoding.DecodeString(from.text(name + "-data"))
 		if err == nil && len(data) == 0 && from.text(name) != "" {
-			data, err = os.ReadFile(from.text(name))
+			data, err = files.read(from.text(name))
 		}
 		if err != nil {
 			failures = append(failures, fmt.Errorf("%s: %s: %w", path, name, err))
@@ -164,6 +169,7 @@ func FromKubeconfig(path string) (Config, error) {
 		TokenFile:   user.text("tokenFile"),
 		ServerName:  cluster.text("tls-server-name"),
 		ProxyURL:    cluster.text("proxy-url"),
+		pemFiles:    files,
 	}
 	if cluster["insecure-skip-tls-verify"] == true && len(config.CA) == 0 {
 		return Config{}, fmt.Errorf("%s: insecure-skip-tls-verify is not supported; use certificate-authority and tls-server-name", path)

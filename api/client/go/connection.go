@@ -26,14 +26,14 @@ type connection struct {
 func (c *Client) connect(master string) (*connection, error) {
 	conn := new(connection)
 	options := []grpc.DialOption{
-		grpc.WithTransportCredentials(handshakeRecorder{credentials.NewTLS(c.tls), conn}),
+		grpc.WithTransportCredentials(handshaker{credentials.NewTLS(c.certificates.lastUsable.Load()), c.certificates, conn}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: attemptLimit}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)),
 	}
-	if c.proxy != nil {
-		// The proxy resolves the name.
+	if dial := c.proxyDialer(master); dial != nil {
+		// The dialer or the proxy resolves the name.
 		master = "passthrough:///" + master
-		options = append(options, grpc.WithContextDialer(c.dialThroughProxy))
+		options = append(options, grpc.WithContextDialer(dial))
 	}
 	var err error
 	if conn.ClientConn, err = grpc.NewClient(master, options...); err != nil {
@@ -51,21 +51,23 @@ func (conn *connection) noteSilence(begun time.Time) time.Duration {
 	return time.Since(begun)
 }
 
-// handshakeRecorder keeps a certificate's error, of which gRPC passes on only the text.
-type handshakeRecorder struct {
+// handshaker uses the current certificates. It keeps a certificate's error, of which gRPC passes on only the text.
+type handshaker struct {
 	credentials.TransportCredentials
-	conn *connection
+	certificates *certificates
+	conn         *connection
 }
 
-func (r handshakeRecorder) ClientHandshake(ctx context.Context, name string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	secured, info, err := r.TransportCredentials.ClientHandshake(ctx, name, raw)
-	rejection, _ := errors.AsType[*tls.CertificateVerificationError](err)
+func (r handshaker) ClientHandshake(ctx context.Context, name string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	secured, info, err := credentials.NewTLS(r.certificates.current()).ClientHandshake(ctx, name, raw)
+	var rejection *tls.CertificateVerificationError
+	errors.As(err, &rejection)
 	r.conn.rejection.Store(rejection)
 	return secured, info, err
 }
 
-func (r handshakeRecorder) Clone() credentials.TransportCredentials {
-	return handshakeRecorder{r.TransportCredentials.Clone(), r.conn}
+func (r handshaker) Clone() credentials.TransportCredentials {
+	return handshaker{r.TransportCredentials.Clone(), r.certificates, r.conn}
 }
 
 // trustCheck counts the certificates that a call has rejected since it last reached a master.

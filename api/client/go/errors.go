@@ -18,8 +18,10 @@ var (
 	ErrUntrustedServer = errors.New("check the CA and the server's name")
 	// ErrSessionEnded says that a session was closed, or that its lease was revoked or not renewed in time.
 	ErrSessionEnded = errors.New("the session has ended")
-	// ErrLockLost says that another client deleted the key with which this one waited for a lock.
+	// ErrLockLost says that another client deleted the key with which this one held a lock, or waited for it.
 	ErrLockLost = errors.New("the lock's key was deleted")
+	// ErrLocked says that TryLock found the lock held.
+	ErrLocked = errors.New("the lock is held")
 )
 
 // OutcomeUnknownError says that a write may have been applied; after any other error it was not. Unless RequestID is

@@ -2,10 +2,10 @@ package client_test
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"log"
+	"math/rand/v2"
 	"time"
 
 	"trireme/client"
@@ -23,7 +23,7 @@ func ExampleWithRequestID() {
 	store := must(client.Connect())
 	defer store.Close()
 
-	once := client.WithRequestID(context.Background(), rand.Text())
+	once := client.WithRequestID(context.Background(), fmt.Sprint(rand.Uint64()))
 	first := must(store.Put(once, "/examples/greeting", []byte("hello")))
 	second := must(store.Put(once, "/examples/greeting", []byte("hello")))
 	fmt.Println("one revision:", first == second)
@@ -37,7 +37,8 @@ func ExampleOutcomeUnknownError() {
 	cancel()
 
 	_, err := store.Put(ctx, "/examples/greeting", []byte("hello"))
-	if unknown, ok := errors.AsType[*client.OutcomeUnknownError](err); ok {
+	var unknown *client.OutcomeUnknownError
+	if errors.As(err, &unknown) {
 		fmt.Println("send it again with the id", unknown.RequestID)
 	} else if errors.Is(err, context.Canceled) {
 		fmt.Println("cancelled, and not applied")
@@ -55,7 +56,7 @@ func ExampleSession_Lock() {
 	lock := must(session.Lock(ctx, "/examples/lock"))
 	put := &pb.Op_Put{Put: &pb.PutOp{Key: []byte("/examples/report"), Value: []byte("done")}}
 	guarded := &pb.TxnRequest{Compares: []*pb.Compare{lock.Guard()}, Then: []*pb.Op{{Op: put}}}
-	fmt.Println("written with the lock:", must(store.Txn(ctx, guarded)).Succeeded)
+	fmt.Println("written with the lock:", must(store.Txn(lock.Context(), guarded)).Succeeded)
 	if err := lock.Release(ctx); err != nil {
 		log.Fatal(err)
 	}
@@ -63,6 +64,28 @@ func ExampleSession_Lock() {
 	// Output:
 	// written with the lock: true
 	// written without it: false
+}
+
+func ExampleSession_TryLock() {
+	ctx := context.Background()
+	store := must(client.Connect())
+	defer store.Close()
+	session := must(store.NewSession(ctx, time.Minute))
+	defer session.Close()
+
+	lock := must(session.TryLock(ctx, "/examples/job"))
+	_, err := session.TryLock(ctx, "/examples/job")
+	fmt.Println(err)
+
+	// An operator forces a failover.
+	if err := store.Delete(ctx, string(must(store.Leader(ctx, "/examples/job")).Key)); err != nil {
+		log.Fatal(err)
+	}
+	<-lock.Context().Done()
+	fmt.Println(context.Cause(lock.Context()))
+	// Output:
+	// the lock is held
+	// the lock's key was deleted
 }
 
 func ExampleSession_Campaign() {

@@ -1,16 +1,16 @@
 module trireme/client
 
-go 1.26.0
+go 1.23.0
 
 require (
-	go.yaml.in/yaml/v2 v2.4.4
-	google.golang.org/grpc v1.85.0
+	go.yaml.in/yaml/v2 v2.4.2
+	google.golang.org/grpc v1.71.1
 	google.golang.org/protobuf v1.36.12
 )
 
 require (
-	golang.org/x/net v0.60.0 // indirect
-	golang.org/x/sys v0.48.0 // indirect
-	golang.org/x/text v0.42.0 // indirect
-	google.golang.org/genproto/googleapis/rpc v0.0.0-20260817212433-ac3dfec99bb1 // indirect
+	golang.org/x/net v0.38.0 // indirect
+	golang.org/x/sys v0.31.0 // indirect
+	golang.org/x/text v0.23.0 // indirect
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20250115164207-1a7da9e5054f // indirect
 )

@@ -1,10 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -12,11 +14,15 @@ import (
 	pb "trireme/client/triremev1"
 )
 
-// Lock is a held lock, or the leadership of an election. It lasts until Release, or until its session ends.
+// Lock is a held lock, or the leadership of an election. It lasts until Release, or until it is lost: see Context.
 type Lock struct {
 	session *Session
 	key     string
 	token   uint64
+	ctx     context.Context
+	end     context.CancelCauseFunc
+	// A watch takes one of the connection's streams, so it starts on demand.
+	watch sync.Once
 }
 
 // Lock waits for a lock, until the context or the session ends. Locks are not reentrant.
@@ -26,6 +32,17 @@ func (s *Session) Lock(ctx context.Context, name string) (*Lock, error) {
 
 // Campaign waits to lead an election. Others see the value by Leader and Observe. Release the result to resign.
 func (s *Session) Campaign(ctx context.Context, name string, value []byte) (*Lock, error) {
+	return s.acquire(ctx, name, value, nil)
+}
+
+// TryLock takes a lock if it is free, and returns ErrLocked if it is held.
+func (s *Session) TryLock(ctx context.Context, name string) (*Lock, error) {
+	// The key is put only into an empty queue, so that a failed try is in nobody's way.
+	return s.acquire(ctx, name, nil, []*pb.Compare{{Keys: withPrefix(name + "/"), Operand: &pb.Compare_Version{}}})
+}
+
+// acquire puts a key into the queue. Without a condition that the queue is empty, it then waits for its turn.
+func (s *Session) acquire(ctx context.Context, name string, value []byte, ifEmpty []*pb.Compare) (*Lock, error) {
 	if !s.IsAlive() {
 		return nil, ErrSessionEnded
 	}
@@ -33,26 +50,34 @@ func (s *Session) Campaign(ctx context.Context, name string, value []byte) (*Loc
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
 
-	id := rand.Text()
+	id := randomID()
 	lock := &Lock{session: s, key: fmt.Sprintf("%s/%x-%s", name, s.Lease(), id)}
 	put := &pb.Op_Put{Put: &pb.PutOp{Key: []byte(lock.key), Value: value, Lease: s.Lease()}}
-	enqueue := func(ctx context.Context) error {
-		response, err := s.client.Txn(WithRequestID(ctx, id), &pb.TxnRequest{Then: []*pb.Op{{Op: put}}})
-		lock.token = response.GetRevision()
+	request := &pb.TxnRequest{Compares: ifEmpty, Then: []*pb.Op{{Op: put}}}
+	var response *pb.TxnResponse
+	enqueue := func(ctx context.Context) (err error) {
+		response, err = call[pb.TxnResponse](ctx, s.client, &invocation{method: "Store/Txn", request: request, isWrite: true, id: id})
 		return err
 	}
 
+	var unknown *OutcomeUnknownError
 	err := enqueue(ctx)
-	if unknown, isUnknown := errors.AsType[*OutcomeUnknownError](err); isUnknown {
+	switch {
+	case errors.As(err, &unknown):
 		// The put could arrive after the deletion. Once its id has an outcome, it cannot be applied again.
 		go s.retry(enqueue, lock.dequeue)
 		err = unknown.Err
-	} else if status.Code(err) == codes.NotFound {
+	case status.Code(err) == codes.NotFound:
 		s.end()
-	} else if err == nil {
+	case err != nil:
+	case ifEmpty == nil:
 		if err = lock.waitUntilFirst(ctx, name); err != nil {
 			go s.retry(lock.dequeue)
 		}
+	case response.Succeeded:
+		lock.token = response.Revision
+	default:
+		err = ErrLocked
 	}
 
 	if !s.IsAlive() {
@@ -61,23 +86,57 @@ func (s *Session) Campaign(ctx context.Context, name string, value []byte) (*Loc
 	if err != nil {
 		return nil, err
 	}
+	lock.ctx, lock.end = context.WithCancelCause(s.ctx)
 	return lock, nil
 }
 
+// waitUntilFirst watches only the key before this one, so that a handover wakes one waiter.
 func (l *Lock) waitUntilFirst(ctx context.Context, name string) error {
-	for leader, err := range l.session.client.Observe(ctx, name) {
+	for {
+		queue, revision, err := l.session.client.list(ctx, name+"/")
 		if err != nil {
 			return err
 		}
-		if leader == nil || leader.CreateRevision > l.token {
-			break
+		slices.SortFunc(queue, func(a, b *pb.Entry) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) })
+		position := slices.IndexFunc(queue, func(entry *pb.Entry) bool { return string(entry.Key) == l.key })
+		if position < 0 {
+			return ErrLockLost
 		}
-		if string(leader.Key) == l.key {
-			l.token = leader.CreateRevision
+		if position == 0 {
+			l.token = queue[0].CreateRevision
 			return nil
 		}
+		if err := l.session.client.waitForChange(ctx, string(queue[position-1].Key), revision); err != nil {
+			return err
+		}
 	}
-	return ErrLockLost
+}
+
+// waitForChange returns after a change of the key, or a compaction that may hide one.
+func (c *Client) waitForChange(ctx context.Context, key string, after uint64) error {
+	err := c.watchRevisions(ctx, &pb.KeyRange{Start: []byte(key)}, after, func(events []*pb.Event) bool { return len(events) == 0 })
+	if status.Code(err) == codes.OutOfRange {
+		return nil
+	}
+	return err
+}
+
+// Context is cancelled when the lock is released or lost: its session has ended, or its key was deleted. A disconnection
+// alone is not that. The key is watched from the first call on, so call it before the work under the lock.
+func (l *Lock) Context() context.Context {
+	l.watch.Do(func() { go l.watchKey() })
+	return l.ctx
+}
+
+func (l *Lock) watchKey() {
+	for l.ctx.Err() == nil {
+		entry, revision, err := l.session.client.Get(l.ctx, l.key)
+		if err == nil && entry.GetCreateRevision() != l.token {
+			l.end(ErrLockLost)
+		} else if err != nil || l.session.client.waitForChange(l.ctx, l.key, revision) != nil {
+			pause(l.ctx)
+		}
+	}
 }
 
 func (l *Lock) dequeue(ctx context.Context) error {
@@ -99,8 +158,10 @@ func (l *Lock) Release(ctx context.Context) error {
 	defer cancel()
 	defer context.AfterFunc(l.session.ctx, cancel)()
 
+	// Not before the deletion, which may use the lock's own context.
+	defer l.end(nil)
 	err := l.dequeue(ctx)
-	if err == nil || !l.session.IsAlive() {
+	if err == nil || context.Cause(l.ctx) == ErrLockLost || !l.session.IsAlive() {
 		return nil
 	}
 	go l.session.retry(l.dequeue)

@@ -50,7 +50,7 @@ func (c *Client) NewSession(ctx context.Context, ttl time.Duration) (*Session, e
 // Lease returns the lease's id. Keys that are put with it are deleted after the session.
 func (s *Session) Lease() int64 { return s.lease.Id }
 
-// Context is cancelled when the session ends. Use it for the work under a lock.
+// Context is cancelled when the session ends.
 func (s *Session) Context() context.Context { return s.ctx }
 
 // IsAlive reads the clock, so its answer is right just after a pause of this process too.

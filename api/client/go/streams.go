@@ -22,6 +22,7 @@ const listMethod = "Store/List"
 // resume opens a stream again until consume returns nil or a lasting error. consume keeps the position in the request.
 func (c *Client) resume(ctx context.Context, method string, request any, consume func(grpc.ClientStream) error) error {
 	trust := trustCheck{masters: len(c.config.Masters)}
+	hasJustRenewed := false
 	wasSent := false
 	for {
 		attempt, conn, err := c.prepare(ctx)
@@ -54,6 +55,9 @@ func (c *Client) resume(ctx context.Context, method string, request any, consume
 				}
 			}
 			return err
+		}
+		if hasJustRenewed = !hasJustRenewed && c.renewIdentity(conn, err); hasJustRenewed {
+			continue
 		}
 		if err == nil || !errors.Is(err, io.EOF) && !isTransient(err, trailer) {
 			conn.silentSince.Store(nil)
@@ -153,7 +157,7 @@ func (c *Client) watchRevisions(ctx context.Context, keys *pb.KeyRange, after ui
 // BOOKMARK ends them. An error ends the watch.
 func (c *Client) WatchObjects(ctx context.Context, request *pb.WatchObjectsRequest) iter.Seq2[*pb.ObjectEvent, error] {
 	return func(yield func(*pb.ObjectEvent, error) bool) {
-		request := proto.CloneOf(request)
+		request := proto.Clone(request).(*pb.WatchObjectsRequest)
 		request.ResourceVersion = cmp.Or(request.ResourceVersion, "0")
 		err := c.resume(ctx, "Objects/Watch", request, func(stream grpc.ClientStream) error {
 			// Initial objects are held back until they are all there: their versions may be too old to resume from.

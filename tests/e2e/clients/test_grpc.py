@@ -5,6 +5,7 @@ import hashlib
 import http.client
 import json
 import os
+import pickle
 import socket
 import ssl
 import subprocess
@@ -17,6 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import grpc
 import trireme
@@ -423,10 +425,32 @@ class Library(Case):
             self.assertEqual(CLIENT.leader(self.id).value, b"second")
         self.assertRaises(trireme.SessionEnded, first.lock, self.id)
 
+    def test_a_tried_lock_is_lost_with_its_key(self) -> None:
+        session = self.enterContext(trireme.Session(CLIENT, 600))
+        lock = session.try_lock(self.id)
+        self.assertEqual((session.try_lock(self.id), lock.wait(0)), (None, False))
+        CLIENT.delete(lock.key)
+        self.assertEqual((lock.wait(SECONDS), session.is_alive()), (True, True))
+
+    def test_a_forked_child_frees_nothing(self) -> None:
+        with Client(CONFIG) as client, trireme.Session(client, 600) as session, session.lock(self.id) as lock:
+            with mock.patch("os.getpid", return_value=0), client, session, lock:
+                pass
+            self.assertTrue(client.txn(compares=[lock.guard()]).succeeded)
+
+    def test_loopback_takes_no_proxy(self) -> None:
+        silent = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        proxy = f"http://127.0.0.1:{silent.getsockname()[1]}"
+        with mock.patch.dict(os.environ, https_proxy=proxy, no_proxy=""), Client(CONFIG) as client:
+            self.assertIsNone(client.get(self.key))
+
     def test_a_write_that_was_never_sent_says_so(self) -> None:
         silent = self.enterContext(socket.create_server(("127.0.0.1", 0)))
         with Client(dataclasses.replace(CONFIG, masters=[f"127.0.0.1:{silent.getsockname()[1]}"])) as client:
             self.assertRaises(trireme.NotSent, client.put, self.key, "", timeout=0.1)
+            with self.assertRaises(trireme.OutcomeUnknown) as resend:
+                client.put(self.key, "", request_id=self.id, timeout=0.1)
+            self.assertEqual(pickle.loads(pickle.dumps(resend.exception)).request_id, self.id)
         self.assertRaises(trireme.Cancelled, client.put, self.key, "")
         for wrong in ({"ca": CONFIG.certificate}, {"server_name": "other.invalid"}):
             with Client(dataclasses.replace(CONFIG, **wrong)) as client:

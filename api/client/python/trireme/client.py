@@ -1,6 +1,8 @@
 """Keys, leases and Kubernetes objects. `call` reaches every other option with the messages of trireme.v1."""
 # mypy: disable-error-code="import-untyped, import-not-found, no-any-return"
 
+from __future__ import annotations
+
 import json
 import time
 from collections.abc import Iterable, Iterator
@@ -25,7 +27,7 @@ def ref(api_version: str, resource: str, namespace: str = "", name: str = "", su
     return objects.ObjectRef(api_version=api_version, resource=resource, namespace=namespace, name=name, subresource=subresource)
 
 
-def oldest(entries: Iterable[store.Entry]) -> "store.Entry | None":
+def oldest(entries: Iterable[store.Entry]) -> store.Entry | None:
     return min(entries, key=lambda entry: entry.create_revision, default=None)
 
 
@@ -40,7 +42,7 @@ class Client(Connection):
         client.put("greeting", "hello", request_id=error.request_id)
     """
 
-    def get(self, key: str | bytes, *, timeout: float | None = None) -> "store.Entry | None":
+    def get(self, key: str | bytes, *, timeout: float | None = None) -> store.Entry | None:
         response = self.call("Store/Get", store.GetRequest(key=encoded(key)), timeout=timeout)
         return response.entry if response.HasField("entry") else None
 
@@ -83,11 +85,11 @@ class Client(Connection):
         """As `watch`, for one key."""
         return self._watch(store.KeyRange(start=encoded(key)), after)
 
-    def leader(self, name: str | bytes, *, timeout: float | None = None) -> "store.Entry | None":
+    def leader(self, name: str | bytes, *, timeout: float | None = None) -> store.Entry | None:
         """The entry of an election's leader or a lock's holder. Its create_revision is the fencing token."""
         return oldest(self.get_prefix(encoded(name) + b"/", timeout=timeout)[0])
 
-    def observe(self, name: str | bytes) -> "Watch[store.Entry | None]":
+    def observe(self, name: str | bytes) -> Watch[store.Entry | None]:
         """What `leader` returns, and then each change of it. A slow reader may miss a leader.
 
         for leader in client.observe("/elections/scheduler"):
@@ -198,13 +200,25 @@ class Client(Connection):
 
         return self._resume("Store/Watch", request, read, cancellation)
 
-    def _leaders(self, keys: store.KeyRange, cancellation: Cancellation) -> "Iterator[store.Entry | None]":
-        """The oldest entry of a range after each batch of changes. It lists the range again after a compaction."""
+    def _list(self, keys: store.KeyRange, cancellation: Cancellation) -> list[store.ListResponse]:
+        """The pages of a range, after any outage; none if it is cancelled."""
 
         def read(pages: Iterator[store.ListResponse]) -> Iterator[list[store.ListResponse]]:
             yield list(pages)
 
-        while pages := next(self._resume("Store/List", store.ListRequest(keys=keys), read, cancellation), None):
+        return next(self._resume("Store/List", store.ListRequest(keys=keys), read, cancellation), [])
+
+    def _wait_for_change(self, key: bytes, after: int, cancellation: Cancellation) -> None:
+        """Returns after a change of the key, a compaction that may hide one, or the cancellation."""
+        try:
+            any(self._revisions(store.KeyRange(start=key), after, cancellation))
+        except grpc.RpcError as error:
+            if error.code() != grpc.StatusCode.OUT_OF_RANGE:
+                raise
+
+    def _leaders(self, keys: store.KeyRange, cancellation: Cancellation) -> Iterator[store.Entry | None]:
+        """The oldest entry of a range after each batch of changes. It lists the range again after a compaction."""
+        while pages := self._list(keys, cancellation):
             candidates = {entry.key: entry for page in pages for entry in page.entries}
             yield oldest(candidates.values())
             try:

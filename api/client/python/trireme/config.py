@@ -1,14 +1,19 @@
 """Addresses and credentials, from a kubeconfig or a pod's ServiceAccount."""
 # mypy: disable-error-code="import-untyped"
 
+from __future__ import annotations
+
 import base64
 import json
 import os
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any
 
 import yaml
+
+if TYPE_CHECKING:
+    from typing_extensions import Self  # noqa: UP035
 
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 # To ignore one of these would connect as somebody else.
@@ -44,6 +49,8 @@ class Config:
     server_name: str | None = None
     # An http:// proxy to connect through. It may have a password.
     proxy_url: str | None = field(default=None, repr=False)
+    # The file that each PEM text came from, to be read again. A text that the program has replaced has none.
+    pem_files: dict[bytes, Path] = field(default_factory=dict, repr=False, compare=False)
 
     @classmethod
     def from_environment(cls) -> Self:
@@ -61,13 +68,16 @@ class Config:
 
     @classmethod
     def from_service_account(cls, directory: Path, master: str) -> Self:
-        return cls([master], ca=(directory / "ca.crt").read_bytes(), token=directory / "token")
+        ca_file = directory.absolute() / "ca.crt"
+        ca = ca_file.read_bytes()
+        return cls([master], ca=ca, token=directory / "token", pem_files={ca: ca_file})
 
     @classmethod
     def from_kubeconfig(cls, path: str | Path) -> Self:
         """From the current context, whose user has a certificate or a token. `path` may list several files, as KUBECONFIG does."""
         listed = [Path(name) for name in str(path).split(os.pathsep) if os.path.exists(name)]
         files = [Path(path)] if os.path.exists(path) or not listed else listed
+        pem_files: dict[bytes, Path] = {}
 
         def section(kind: str, name: str) -> Any:
             for file, document in documents.items():
@@ -80,7 +90,11 @@ class Config:
         def pem(fields: dict[str, str], name: str) -> bytes | None:
             if data := fields.get(f"{name}-data"):
                 return base64.b64decode(data)
-            return Path(fields[name]).read_bytes() if fields.get(name) else None
+            if not fields.get(name):
+                return None
+            content = Path(fields[name]).read_bytes()
+            pem_files[content] = Path(fields[name])
+            return content
 
         try:
             documents = {file: read_document(file) for file in files}
@@ -107,6 +121,7 @@ class Config:
                 token=user.get("tokenFile") or user.get("token"),
                 server_name=cluster.get("tls-server-name"),
                 proxy_url=cluster.get("proxy-url"),
+                pem_files=pem_files,
             )
         except (OSError, ValueError, yaml.YAMLError) as error:
             raise ConfigError(f"{path}: {error}") from error

@@ -1,21 +1,31 @@
 """The connection to one master at a time, with failover and retries."""
 # mypy: disable-error-code="import-untyped, import-not-found"
 
+from __future__ import annotations
+
+import os
 import random
+import sys
 import threading
 import time
 import uuid
 import weakref
 from collections.abc import Callable, Iterator
+from functools import cache
 from pathlib import Path
-from typing import Any, NoReturn, Self, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 import grpc
-from google.protobuf import descriptor_pool, message_factory
+from google.protobuf import descriptor_pb2, descriptor_pool, symbol_database
 
 from .cancellation import Cancellation
+from .certificates import Certificates
+from .channel import Channel
 from .config import Config, ConfigError
 from .errors import Cancelled, NotSent, OutcomeUnknown, TimedOut, UntrustedServer
+
+if TYPE_CHECKING:
+    from typing_extensions import Self  # noqa: UP035
 
 T = TypeVar("T")
 Code = grpc.StatusCode
@@ -28,21 +38,19 @@ LEASE_ATTEMPTS = 4
 LEASE_CALLS = {"Store/GrantLease", "Store/RenewLease", "Store/RevokeLease"}
 # The longest pause between attempts: about an election.
 PAUSE_SECONDS = 0.3
-CHANNEL_OPTIONS = [
-    ("grpc.max_receive_message_length", 64 << 20),
-    # Pings find a silent master under a watch.
-    ("grpc.keepalive_time_ms", 5000),
-    ("grpc.keepalive_timeout_ms", 5000),
-    ("grpc.http2.ping_timeout_ms", 5000),
-    ("grpc.http2.max_pings_without_data", 0),
-    # A new channel makes a new connection, so that a load balancer can choose another master.
-    ("grpc.use_local_subchannel_pool", 1),
-]
 WRITES = {"Txn", "GrantLease", "RevokeLease", "Create", "Update", "Patch", "Delete", "DeleteCollection"}
 # A master gives these before it looks up the id, so they say nothing about an earlier attempt.
 INCONCLUSIVE = {Code.UNAUTHENTICATED, Code.PERMISSION_DENIED, Code.UNIMPLEMENTED, Code.INTERNAL}
 # gRPC reports a certificate that it rejects only in the text of its error.
 CERTIFICATE_FAILURES = ("CERTIFICATE_VERIFY_FAILED", "Hostname Verification Check failed", "is not in peer certificate")
+
+
+@cache
+def is_streaming(method: Any) -> bool:
+    """In protobuf 4.21, a method's descriptor does not say so itself."""
+    definition = descriptor_pb2.MethodDescriptorProto()
+    method.CopyToProto(definition)
+    return bool(definition.server_streaming)
 
 
 def trailer(error: Any, name: str) -> Any:
@@ -57,19 +65,8 @@ def is_transient(error: Any) -> bool:
     return is_throttled or error.code() in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.UNKNOWN, Code.CANCELLED)
 
 
-class Channel:
-    """A connection to one master. After a failover its watches move at once, and it closes when its last call has ended."""
-
-    def __init__(self, config: Config, master: str) -> None:
-        options: list[tuple[str, int | str]] = [*CHANNEL_OPTIONS]
-        if config.server_name:
-            options.append(("grpc.ssl_target_name_override", config.server_name))
-        if config.proxy_url:
-            options.append(("grpc.http_proxy", config.proxy_url))
-        self.grpc = grpc.secure_channel(master, grpc.ssl_channel_credentials(config.ca, config.key, config.certificate), options)
-        self.abandoned = Cancellation()
-        # The start of the first attempt that timed out since the last response.
-        self.silent_since: float | None = None
+def is_untrusted(error: Any) -> bool:
+    return error.code() == Code.UNAVAILABLE and any(text in error.details() for text in CERTIFICATE_FAILURES)
 
 
 class Delivery:
@@ -89,6 +86,11 @@ class Delivery:
         """Returns empty credentials for the attempt. gRPC asks for them once it is connected, and before it sends anything."""
         sent = self._attempt_sent = threading.Event()
 
+        if sys.version_info[:2] == (3, 12) and not threading.main_thread().is_alive():
+            # gRPC asks in a new thread, which this Python may refuse to start while it exits.
+            sent.set()
+            return None
+
         def provide(_context: object, done: Callable[[tuple[()], None], None]) -> None:
             sent.set()
             done((), None)
@@ -103,7 +105,7 @@ class Delivery:
             self.may_be_applied |= self._is_write and trailer(error, "trireme-applied") != "no"
         elif error.code() != Code.DEADLINE_EXCEEDED:
             self._connect_failure = error.details()
-            self._rejected_certificates += any(text in error.details() for text in CERTIFICATE_FAILURES)
+            self._rejected_certificates += is_untrusted(error)
             if self._rejected_certificates >= self._masters:
                 raise UntrustedServer(f"check the CA and the server's name: {error.details()}") from error
 
@@ -128,6 +130,8 @@ class Connection:
         self.timeout = timeout
         self._lock = threading.Lock()
         self._is_closed = False
+        self._pid = os.getpid()
+        self._certificates = Certificates(self._config)
         self._master = random.randrange(len(self._config.masters))
         self._open_channels: weakref.WeakSet[Channel] = weakref.WeakSet()
         self._channel = self._connect()
@@ -136,19 +140,30 @@ class Connection:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.close()
+        # A forked child shares its parent's connection.
+        if os.getpid() == self._pid:
+            self.close()
 
     def close(self) -> None:
         """Ends all calls and watches."""
         with self._lock:
             self._is_closed = True
             for channel in self._open_channels:
-                channel.grpc.close()
+                channel.close()
 
     def call(self, method: str, request: Any, request_id: str | None = None, *, timeout: float | None = None) -> Any:
         """Makes a call of Store or Objects, such as "Store/Txn". A stream is returned as a list. Writes get an id by default."""
         if request_id and not (request_id.isascii() and request_id.isprintable()):
             raise ValueError("a request id must be printable ASCII")
+        try:
+            return self._call(method, request, request_id, timeout=timeout)
+        except (grpc.RpcError, OSError) as error:
+            # An earlier call may have had the caller's id, and only a master can tell.
+            if request_id and method.partition("/")[2] in WRITES and (isinstance(error, OSError) or is_transient(error)):
+                raise OutcomeUnknown(str(error), request_id) from error
+            raise
+
+    def _call(self, method: str, request: Any, request_id: str | None, *, timeout: float | None = None) -> Any:
         timeout = self.timeout if timeout is None else timeout
         if timeout <= 0:
             raise TimedOut("the timeout passed before the call")
@@ -170,6 +185,8 @@ class Connection:
 
             if failure is None:
                 return response
+            if self._renew_certificates(channel, failure):
+                continue
             if delivery.may_be_applied and failure.code() in INCONCLUSIVE and not is_transient(failure):
                 raise OutcomeUnknown(failure.details(), key) from failure
             if failure.code() == Code.UNIMPLEMENTED and key and not request_id:
@@ -200,7 +217,7 @@ class Connection:
         except Cancelled:
             raise
         except grpc.RpcError as error:
-            if is_transient(error):
+            if is_transient(error) and not self._renew_certificates(channel, error):
                 delivery.record(error)
             return None, error
         channel.silent_since = None
@@ -219,6 +236,8 @@ class Connection:
                 with cancellation.register(stream.cancel), channel.abandoned.register(stream.cancel):
                     yield from read(stream)
             except grpc.RpcError as error:
+                if self._renew_certificates(channel, error):
+                    continue
                 if not is_transient(error):
                     raise
                 delivery.record(error)
@@ -230,15 +249,18 @@ class Connection:
 
     def _send(self, channel: Channel, method: str, request: Any, delivery: Delivery, key: str | None, timeout: float | None) -> Any:
         descriptor = descriptor_pool.Default().FindMethodByName(f"trireme.v1.{method.replace('/', '.')}")
-        encode = message_factory.GetMessageClass(descriptor.input_type).SerializeToString
-        decode = message_factory.GetMessageClass(descriptor.output_type).FromString
-        stub = channel.grpc.unary_stream if descriptor.server_streaming else channel.grpc.unary_unary
+        encode = symbol_database.Default().GetSymbol(descriptor.input_type.full_name).SerializeToString
+        decode = symbol_database.Default().GetSymbol(descriptor.output_type.full_name).FromString
         metadata = [("idempotency-key", key)] if key else []
         if token := self._config.token:
             metadata.append(("authorization", f"Bearer {token.read_text().strip() if isinstance(token, Path) else token}"))
         # Masters of earlier releases would ignore the id, but they refuse gzip.
         compression = grpc.Compression.Gzip if key else None
         try:
+            begun = time.monotonic()
+            route = channel.route(timeout)
+            timeout = None if timeout is None else begun + timeout - time.monotonic()
+            stub = route.unary_stream if is_streaming(descriptor) else route.unary_unary
             send = stub(f"/trireme.v1.{method}", encode, decode)
             return send(request, timeout=timeout, metadata=metadata, compression=compression, credentials=delivery.begin_attempt())
         except ValueError:
@@ -247,9 +269,16 @@ class Connection:
             raise
 
     def _connect(self) -> Channel:
-        channel = Channel(self._config, self._config.masters[self._master % len(self._config.masters)])
+        channel = Channel(self._config, self._config.masters[self._master % len(self._config.masters)], self._certificates.current())
         self._open_channels.add(channel)
         return channel
+
+    def _renew_certificates(self, channel: Channel, error: Any) -> bool:
+        """Leaves a channel that failed with certificates that were since renewed. gRPC itself reconnects with the old ones."""
+        if (error.code() == Code.UNAUTHENTICATED or is_untrusted(error)) and channel.certificates != self._certificates.current():
+            self._fail_over(channel)
+            return True
+        return False
 
     def _note_silence(self, channel: Channel, since: float) -> None:
         """A caller's timeout counts against a master only if that answers no other call either."""

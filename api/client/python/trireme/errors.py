@@ -1,6 +1,8 @@
 """The client's own errors. Only after OutcomeUnknown may a write have been applied."""
 # mypy: disable-error-code="import-untyped, import-not-found, misc"
 
+from __future__ import annotations
+
 import grpc
 
 
@@ -10,6 +12,11 @@ class OutcomeUnknown(Exception):
     def __init__(self, details: str, request_id: str | None) -> None:
         super().__init__(f"the write may have been applied: {details}")
         self.request_id = request_id
+        self._details = details
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """Process pools pickle errors."""
+        return type(self), (self._details, self.request_id), self.__dict__
 
 
 class LocalError(grpc.RpcError):

@@ -1,21 +1,27 @@
 """Sessions, and their locks and elections: docs/reference/client-libraries.md."""
 # mypy: disable-error-code="import-untyped, import-not-found"
 
+from __future__ import annotations
+
+import os
 import threading
 import time
 import uuid
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
-from typing import Self, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 import grpc
 
 from .cancellation import Cancellation
 from .client import Client, encoded
-from .connection import PAUSE_SECONDS
+from .connection import PAUSE_SECONDS, SILENCE_SECONDS
 from .errors import Cancelled, LockLost, OutcomeUnknown, SessionEnded, TimedOut
 from .v1 import store_pb2 as store
+
+if TYPE_CHECKING:
+    from typing_extensions import Self  # noqa: UP035
 
 T = TypeVar("T")
 # Two thirds of the TTL remain for a renewal to find a master that serves.
@@ -28,6 +34,10 @@ def is_lease_gone(error: BaseException) -> bool:
     return isinstance(error, grpc.RpcError) and error.code() == grpc.StatusCode.NOT_FOUND
 
 
+def queue_of(name: str | bytes) -> store.KeyRange:
+    return store.KeyRange(start=encoded(name) + b"/", prefix=True)
+
+
 class Session:
     """A lease that a thread renews. It ends one TTL after its last acknowledged renewal was sent: before the lease can expire.
 
@@ -38,6 +48,7 @@ class Session:
 
     def __init__(self, client: Client, ttl_seconds: int = 10, *, timeout: float | None = None) -> None:
         self._client = client
+        self._pid = os.getpid()
         self._ended = Cancellation()
         self._mutex = threading.Lock()
         begun = time.monotonic()
@@ -54,7 +65,9 @@ class Session:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.close()
+        # A forked child that exits must not free its parent's locks.
+        if os.getpid() == self._pid:
+            self.close()
 
     def is_alive(self) -> bool:
         """Reads the clock, so the answer is right just after a pause of this process too."""
@@ -72,29 +85,47 @@ class Session:
         with suppress(*FAILURES):
             self._client.revoke_lease(self.lease, timeout=min(self._remaining(), self._client.timeout))
 
-    def lock(self, name: str | bytes, *, timeout: float | None = None) -> "Lock":
+    def lock(self, name: str | bytes, *, timeout: float | None = None) -> Lock:
         """Waits for a lock, by default for as long as the session lives. Locks are not reentrant.
 
         with session.lock("/locks/report", timeout=30) as lock:
-            client.txn(compares=[lock.guard()], then=[{"put": {"key": b"/report", "value": b"done"}}])
+            is_written = client.txn(compares=[lock.guard()], then=[{"put": {"key": b"/report", "value": b"done"}}]).succeeded
         """
         return self.campaign(name, b"", timeout=timeout)
 
-    def campaign(self, name: str | bytes, value: str | bytes, *, timeout: float | None = None) -> "Lock":
+    def try_lock(self, name: str | bytes, *, timeout: float | None = None) -> Lock | None:
+        """Takes a lock if it is free, and returns None if it is held."""
+        # The key is put only into an empty queue, so that a failed try is in nobody's way.
+        is_free = store.Compare(keys=queue_of(name), version=0)
+        key, response = self._enqueue(name, b"", [is_free], timeout)
+        return Lock(self, key, response.revision) if response.succeeded else None
+
+    def campaign(self, name: str | bytes, value: str | bytes, *, timeout: float | None = None) -> Lock:
         """Waits to lead an election. Others see `value` by Client.leader and Client.observe. Release the result to resign.
 
-        with session.campaign("/elections/scheduler", "host-a"):
-            while not session.wait(1):
+        with session.campaign("/elections/scheduler", "host-a") as lock:
+            while not lock.wait(1):
                 schedule()
         """
-        self._check_alive()
         deadline = None if timeout is None else time.monotonic() + timeout
+        key, _ = self._enqueue(name, encoded(value), [], timeout)
+        try:
+            return self._wait_until_first(name, key, deadline)
+        except BaseException:
+            self._retry_in_background(partial(self._client.delete, key))
+            raise
+
+    def _enqueue(
+        self, name: str | bytes, value: bytes, compares: list[store.Compare], timeout: float | None
+    ) -> tuple[bytes, store.TxnResponse]:
+        self._check_alive()
         request_id = uuid.uuid4().hex
         key = encoded(name) + f"/{self.lease:x}-{request_id}".encode()
-        enqueue = partial(self._client.txn, request_id, then=[{"put": {"key": key, "value": encoded(value), "lease": self.lease}}])
+        request = store.TxnRequest(compares=compares, then=[{"put": {"key": key, "value": value, "lease": self.lease}}])
+        enqueue = partial(self._client._call, "Store/Txn", request, request_id)
         dequeue = partial(self._client.delete, key)
         try:
-            revision = self._write_while_alive(enqueue, timeout).revision
+            return key, self._write_while_alive(enqueue, timeout)
         except grpc.RpcError as error:
             if is_lease_gone(error):
                 self._ended.cancel()
@@ -108,24 +139,24 @@ class Session:
                 raise TimedOut(f"no master confirmed the request for {name!r}") from error
             raise
 
-        try:
-            return self._wait_until_first(name, key, revision, deadline)
-        except BaseException:
-            self._retry_in_background(dequeue)
-            raise
-
-    def _wait_until_first(self, name: str | bytes, key: bytes, revision: int, deadline: float | None) -> "Lock":
-        with self._client.observe(name) as leaders, self._ended.register(leaders.close), ExitStack() as cleanup:
+    def _wait_until_first(self, name: str | bytes, key: bytes, deadline: float | None) -> Lock:
+        """Watches only the key before this one, so that a handover wakes one waiter."""
+        given_up = Cancellation()
+        with self._ended.register(given_up.cancel), ExitStack() as cleanup:
             if deadline is not None:
-                timer = threading.Timer(min(deadline - time.monotonic(), threading.TIMEOUT_MAX), leaders.close)
+                timer = threading.Timer(min(deadline - time.monotonic(), threading.TIMEOUT_MAX), given_up.cancel)
                 cleanup.callback(timer.cancel)
                 timer.start()
-            for leader in leaders:
+            while pages := self._client._list(queue_of(name), given_up):
                 self._check_alive()
-                if leader is None or leader.create_revision > revision:
+                created = {entry.key: entry.create_revision for page in pages for entry in page.entries}
+                if key not in created:
                     raise LockLost(f"{key!r} was deleted")
-                if leader.key == key:
-                    return Lock(self, key, leader.create_revision)
+                ahead = [(revision, other) for other, revision in created.items() if revision < created[key]]
+                if not ahead:
+                    return Lock(self, key, created[key])
+                _, predecessor = max(ahead)
+                self._client._wait_for_change(predecessor, pages[0].revision, given_up)
 
         self._check_alive()
         if deadline is not None and time.monotonic() >= deadline:
@@ -204,17 +235,50 @@ class Lock:
         self._session = session
         self.key = key
         self.token = token
+        self._lost = Cancellation()
+        # Acquired once, by the first wait. A watch takes a thread and one of the connection's streams, so it starts on demand.
+        self._is_watched = threading.Lock()
+        self._was_read = threading.Event()
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.release()
+        if os.getpid() == self._session._pid:
+            self.release()
 
     def guard(self) -> store.Compare:
         """A condition for a transaction, which is true only while this lock is held."""
         return store.Compare(keys={"start": self.key}, create_revision=self.token)
 
+    def wait(self, timeout: float | None = None) -> bool:
+        """Waits until the lock is released or lost, and returns whether it is.
+
+        It is lost when its session ends or its key is deleted, and not by a disconnection alone.
+        The first call starts to watch the key, and gives a master up to a second to answer, even with a shorter timeout.
+        """
+        begun = time.monotonic()
+        if self._is_watched.acquire(blocking=False):
+            threading.Thread(target=self._watch_key, name="trireme-lock", daemon=True).start()
+            self._was_read.wait(SILENCE_SECONDS)
+        return self._lost.event.wait(None if timeout is None else begun + timeout - time.monotonic()) or not self._session.is_alive()
+
     def release(self, *, timeout: float | None = None) -> None:
         """Releases the lock, as the end of the session does. After an error the session keeps trying in the background."""
+        self._lost.cancel()
         self._session._release(self.key, timeout)
+
+    def _watch_key(self) -> None:
+        client = self._session._client
+        with self._session._ended.register(self._lost.cancel):
+            while not self._lost.event.is_set():
+                try:
+                    pages = client._list(store.KeyRange(start=self.key), self._lost)
+                    if any(entry.create_revision == self.token for page in pages for entry in page.entries):
+                        self._was_read.set()
+                        client._wait_for_change(self.key, pages[0].revision, self._lost)
+                    else:
+                        self._lost.cancel()
+                except FAILURES:
+                    self._lost.event.wait(PAUSE_SECONDS)
+        self._was_read.set()

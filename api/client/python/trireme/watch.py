@@ -1,9 +1,14 @@
 """The iterator of a watch."""
 
+from __future__ import annotations
+
 from collections.abc import Iterator
-from typing import Self, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from .cancellation import Cancellation
+
+if TYPE_CHECKING:
+    from typing_extensions import Self  # noqa: UP035
 
 T = TypeVar("T")
 

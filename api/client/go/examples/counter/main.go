@@ -3,9 +3,9 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"log"
+	"math/rand/v2"
 	"os"
 	"time"
 
@@ -25,7 +25,7 @@ func main() {
 	}
 	end := time.Now().Add(must(time.ParseDuration(os.Args[1] + "s")))
 	ctx := context.Background()
-	key := "/counters/" + rand.Text()
+	key := "/counters/" + fmt.Sprint(rand.Uint64())
 	store := must(client.Connect())
 	defer store.Close()
 

@@ -3,9 +3,9 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"log"
+	"math/rand/v2"
 
 	"trireme/client"
 	pb "trireme/client/triremev1"
@@ -20,7 +20,7 @@ func main() {
 	ctx := context.Background()
 	target := &pb.ObjectRef{ApiVersion: "v1", Resource: "secrets", Namespace: "default", Name: "example"}
 	create := &pb.WriteObjectRequest{Target: target, Json: []byte(`{"metadata": {"name": "example"}}`)}
-	once := client.WithRequestID(ctx, rand.Text())
+	once := client.WithRequestID(ctx, fmt.Sprint(rand.Uint64()))
 	for range 2 {
 		if _, err := cluster.CreateObject(once, create); err != nil {
 			log.Fatal(err)
