@@ -83,6 +83,11 @@ impl Response {
         Self { outcome, body: Vec::new() }
     }
 
+    pub(super) fn check_served(&self) -> Result<()> {
+        ensure!(self.outcome == Outcome::Served, "{:?}: {:.400}", self.outcome, self.text().trim_end());
+        Ok(())
+    }
+
     pub(super) fn text(&self) -> std::borrow::Cow<'_, str> {
         String::from_utf8_lossy(&self.body)
     }
@@ -117,11 +122,17 @@ impl Call {
         }
     }
 
+    /// Sends the call of a healthy client once. Any refusal is an error.
+    pub(super) async fn require(&self, client: &Client) -> Result<()> {
+        let response = Box::pin(self.send(client.clone())).await;
+        response.and_then(|response| response.check_served()).with_context(|| self.verb.clone())
+    }
+
     async fn exchange(&self, client: Client) -> Result<Response> {
         let client = client.accepting(self.accept);
-        let Ok(response) = client.open(self.method.clone(), &self.path, self.content_type, self.body.clone()).await
-        else {
-            return Ok(Response::empty(Outcome::Unavailable));
+        let response = match client.open(self.method.clone(), &self.path, self.content_type, self.body.clone()).await {
+            Ok(response) => response,
+            Err(error) => return Ok(Response { outcome: Outcome::Unavailable, body: format!("{error:#}").into() }),
         };
 
         let (mut head, mut frames) = response.into_parts();

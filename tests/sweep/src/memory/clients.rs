@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use anyhow::{Result, ensure};
-use api_json::Value;
+use api_json::{Value, json};
 use http::Method;
 use tests_e2e::Client;
 use tests_e2e::client::Credentials;
 
+use super::api::Api;
 use super::call::{Call, Outcome, Response};
 use super::masters::Masters;
 use super::wait::until;
@@ -21,6 +22,16 @@ const TENANTS: [&str; 3] = ["ann", "bob", "eve"];
 /// A client that is always the administrator.
 pub(super) const ADMIN: usize = 0;
 
+/// The identity of a connection.
+#[derive(Clone, Copy)]
+pub(super) enum User {
+    Admin,
+    /// The first of the tenants.
+    Tenant,
+    /// A tenant that only bystanders use.
+    Bystander,
+}
+
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct ConnectionKey {
     client: usize,
@@ -31,12 +42,13 @@ struct ConnectionKey {
 pub(super) struct Clients<'a> {
     masters: &'a Masters,
     users: Vec<Credentials>,
+    bystander: Credentials,
     connections: RefCell<BTreeMap<ConnectionKey, Client>>,
     /// Counts by verb and master. A cancelled call stays, for the report of a kill.
     in_flight: RefCell<BTreeMap<String, usize>>,
     pub(super) outcomes: RefCell<BTreeMap<Outcome, usize>>,
     /// The first unacceptable response to each verb.
-    pub(super) findings: RefCell<BTreeMap<String, anyhow::Error>>,
+    findings: RefCell<BTreeMap<String, anyhow::Error>>,
 }
 
 impl<'a> Clients<'a> {
@@ -48,6 +60,7 @@ impl<'a> Clients<'a> {
         Ok(Self {
             masters,
             users,
+            bystander: masters.issue_credentials("bystander", TENANT_GROUP).await?,
             connections: RefCell::default(),
             in_flight: RefCell::default(),
             outcomes: RefCell::default(),
@@ -101,6 +114,10 @@ impl<'a> Clients<'a> {
         self.require(&Call::rest("create", Method::POST, collection_of(object), object.to_string())).await.map(drop)
     }
 
+    pub(super) async fn create_namespace(&self, name: &str) -> Result<()> {
+        self.create(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})).await
+    }
+
     pub(super) async fn read(&self, path: &str) -> Result<Value> {
         Ok(api_json::from_slice(&self.require(&Call::get("get", path)).await?.body)?)
     }
@@ -111,7 +128,25 @@ impl<'a> Clients<'a> {
         calls.reduce(|all, next| format!("{all}, {next}")).unwrap_or_else(|| "no call".to_owned())
     }
 
-    async fn connect(&self, client: usize, master: usize, call: &Call) -> Result<Client> {
+    pub(super) fn take_findings(&self) -> Vec<String> {
+        self.findings.take().iter().map(|(verb, finding)| format!("{verb}: {finding:#}")).collect()
+    }
+
+    pub(super) fn credentials(&self, user: User) -> &Credentials {
+        match user {
+            User::Admin => &self.users[ADMIN],
+            User::Tenant => &self.users[ADMIN + 1],
+            User::Bystander => &self.bystander,
+        }
+    }
+
+    /// Opens a connection that no other client shares.
+    pub(super) async fn dial(&self, user: User, master: usize, api: Api) -> Result<Client> {
+        Box::pin(Client::connect(self.masters.address(master, api), self.credentials(user))).await
+    }
+
+    /// The connection on which a numbered client sends a call.
+    pub(super) async fn connect(&self, client: usize, master: usize, call: &Call) -> Result<Client> {
         let cluster = &self.masters.cluster;
         let address = if call.is_for_etcd() { cluster.etcd(master) } else { cluster.api(master) };
         let user = if call.is_for_tenants() { client % self.users.len() } else { ADMIN };

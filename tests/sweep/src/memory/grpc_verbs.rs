@@ -226,7 +226,7 @@ fn from_json(method: &str, request: Value) -> Result<Call> {
     Ok(from_message(method, &message))
 }
 
-fn from_message(method: &str, message: &impl Message) -> Call {
+pub(super) fn from_message(method: &str, message: &impl Message) -> Call {
     let (service, name) = method.rsplit_once('.').unwrap_or_default();
     let encoded = message.encode_to_vec();
     let frame = [&[0][..], &(encoded.len() as u32).to_be_bytes(), &encoded].concat();

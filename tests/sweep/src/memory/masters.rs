@@ -1,7 +1,8 @@
 //! The masters of a round: a local cluster whose masters each run in a cgroup.
 
 use std::cell::Cell;
-use std::path::PathBuf;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
@@ -9,6 +10,7 @@ use tests_e2e::Cluster;
 use tests_e2e::client::Credentials;
 use tokio::process::Command;
 
+use super::api::Api;
 use super::cgroup::Cgroup;
 use super::options::Options;
 use super::wait::until;
@@ -16,8 +18,12 @@ use super::wait::until;
 /// The number of founding masters, and so the index of the one that joins.
 pub(super) const VOTERS: usize = 3;
 pub(super) const SIMULATED_NODES: usize = 2;
+pub(super) const STORE_BUDGET: &str = "trireme_store_memory_budget_bytes";
 /// A shorter peak may be missing from the report. A kill is never missed, because the kernel counts it.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Settings in the masters' environment.
+pub(super) type Variables = Vec<(&'static str, String)>;
 
 struct Master {
     name: String,
@@ -31,11 +37,12 @@ pub(super) struct Masters {
     members: Vec<Master>,
     pub(super) cluster: Cluster,
     binary: PathBuf,
-    variables: Vec<(&'static str, String)>,
+    variables: Variables,
 }
 
 impl Masters {
-    pub(super) async fn found(options: &Options) -> Result<Self> {
+    /// `configure` gets the cluster's directory, for the files that its settings name.
+    pub(super) async fn found(options: &Options, configure: impl FnOnce(&Path) -> Result<Variables>) -> Result<Self> {
         let mut members = Vec::new();
         for number in 1..=VOTERS + 1 {
             let name = format!("m{number}");
@@ -45,7 +52,7 @@ impl Masters {
         let binary = options.binary.clone().unwrap_or_else(tests_e2e::cluster::binary);
         let cluster = Cluster::started_by(&binary, VOTERS, SIMULATED_NODES, &[])?;
 
-        let mut variables = Vec::new();
+        let mut variables = configure(cluster.dir())?;
         if *options.choose("short log", &[false, true]) {
             println!("  with a short log, so that a lagging follower needs a snapshot");
             variables.push(("TRIREME_SNAPSHOT_LOG_BYTES", (16 << 20).to_string()));
@@ -60,6 +67,10 @@ impl Masters {
         let masters = Self { members, cluster, binary, variables };
         masters.restart_voters().await?;
         Ok(masters)
+    }
+
+    pub(super) fn address(&self, index: usize, api: Api) -> SocketAddr {
+        if api == Api::Etcd { self.cluster.etcd(index) } else { self.cluster.api(index) }
     }
 
     pub(super) async fn kill(&self, index: usize) -> Result<()> {
@@ -155,6 +166,11 @@ impl Masters {
             }
         }
         Ok(())
+    }
+
+    /// A master's peak of anonymous memory since [`Self::take_peaks_mib`].
+    pub(super) fn peak_mib(&self, index: usize) -> u64 {
+        self.members[index].peak_bytes.get() >> 20
     }
 
     /// Each master's peak of anonymous memory since the last call.

@@ -1,13 +1,17 @@
-//! The memory search: real masters under a cgroup's memory limit, with a full store, every verb, and faults.
+//! The memory search: real masters under a cgroup's memory limit, with broken clients, a full store, every verb, and faults.
 //!
-//! A round fails if a master is killed, a heartbeat is refused, a refusal is unclear, or a response breaks off. No verdict depends on
-//! speed: a round is a fixed amount of work, and a timeout is an acceptable response. See docs/internals/memory-search.md.
+//! A round fails if a master is killed, a bystander sees an error, a heartbeat is refused, a refusal is unclear, or a response breaks
+//! off. A round is a fixed amount of work, and waits are judged only on request. See docs/internals/memory-search.md.
 
 #![expect(clippy::print_stdout, reason = "a report for people")]
 
+mod accidents;
+mod api;
+mod bystanders;
 mod call;
 mod cgroup;
 mod clients;
+mod fixtures;
 mod grpc_verbs;
 mod heartbeats;
 mod masters;
@@ -15,14 +19,17 @@ mod objects;
 mod options;
 mod rest_verbs;
 mod round;
+mod stream;
 mod wait;
 
+use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 pub use options::Options;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Set once the search has a network namespace of its own.
@@ -37,6 +44,10 @@ pub fn run(options: &Options) -> Result<()> {
     if std::env::var_os(ISOLATED).is_none() {
         return isolate();
     }
+
+    // Leaks take thousands of connections.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
 
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
@@ -63,12 +74,19 @@ fn isolate() -> Result<()> {
 async fn search(options: &Options) -> Result<()> {
     let seeds = crate::seeds::all();
     let started = Instant::now();
-    let mut failed = Vec::new();
+    let mut failed = BTreeSet::new();
     for seed in options.seed.. {
         println!("seed {seed}, masters of {} MiB", options.memory_mib);
-        if let Err(error) = Box::pin(round::run(&Options { seed, ..options.clone() }, &seeds)).await {
-            println!("  FAILED: {error:#}");
-            failed.push(seed);
+        let options = &Options { seed, ..options.clone() };
+        let mut report = |result: Result<()>| {
+            if let Err(error) = result {
+                println!("  FAILED: {error:#}");
+                failed.insert(seed);
+            }
+        };
+        report(Box::pin(accidents::run(options)).await);
+        if options.has_phases() {
+            report(Box::pin(round::run(options, &seeds)).await);
         }
         if started.elapsed() >= Duration::from_secs(options.minutes * 60) {
             break;

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use clap::ValueEnum;
+
 /// What to search.
 #[derive(Clone, clap::Args)]
 pub struct Options {
@@ -38,9 +40,15 @@ pub struct Options {
     /// Runs only these phases after filling the store.
     #[arg(long, value_delimiter = ',')]
     pub(super) phases: Vec<Phase>,
+    /// Runs only these accidents, or all of them if none is named. Phases then run only with --phases.
+    #[arg(long, value_delimiter = ',', num_args = 0..)]
+    pub(super) accidents: Option<Vec<Accident>>,
+    /// Fails if a bystander waits this long for a paused or hung neighbor. Needs a quiet machine.
+    #[arg(long)]
+    pub(super) wait_limit_ms: Option<u64>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Shape {
     /// The seed as it is, or a short key and value.
     Plain,
@@ -51,7 +59,7 @@ pub(super) enum Shape {
 }
 
 /// The phases of a round, in order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Phase {
     Fill,
     Lag,
@@ -64,7 +72,80 @@ pub(super) enum Phase {
     Replay,
 }
 
+impl Phase {
+    pub(super) fn stops_masters(self) -> bool {
+        matches!(self, Self::Lag | Self::Restart | Self::Replay)
+    }
+}
+
+/// The accidents of a round, in order. The audit sink is last, because its events stay in memory.
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Accident {
+    /// A healthy client uses etcd's API as kube-apiserver does.
+    LargeClient,
+    /// An admission webhook reads the API while large writes wait for it.
+    ReadingWebhook,
+    /// Large writes wait for an admission webhook that never responds.
+    HungAdmission,
+    /// Lists wait for a conversion webhook that never responds.
+    HungConversion,
+    /// A watcher of Kubernetes' API stops reading.
+    PausedRest,
+    /// A watcher of `trireme.v1` stops reading.
+    PausedGrpc,
+    /// A watcher of etcd's API stops reading.
+    PausedEtcd,
+    /// Watches leak on one stream of etcd's API.
+    LeakedEtcdWatches,
+    /// Watch streams of Kubernetes' API leak.
+    LeakedRestStreams,
+    /// Watch streams of `trireme.v1` leak.
+    LeakedGrpcStreams,
+    /// Watch streams of etcd's API leak.
+    LeakedEtcdStreams,
+    /// Connections with one watch of Kubernetes' API leak.
+    LeakedRestConnections,
+    /// Connections with one watch of `trireme.v1` leak.
+    LeakedGrpcConnections,
+    /// Connections with one watch of etcd's API leak.
+    LeakedEtcdConnections,
+    /// Connections without a request leak.
+    LeakedIdleConnections,
+    /// A tenant leaks watches over HTTP/1.1.
+    LeakedTenantWatches,
+    /// Large writes are audited to a sink that never responds.
+    HungAudit,
+}
+
+impl Accident {
+    /// Whether the neighbor is paused or hung. The other accidents compete with bystanders for processor time.
+    pub(super) fn has_wait_limit(self) -> bool {
+        let is_paused = matches!(self, Self::PausedRest | Self::PausedGrpc | Self::PausedEtcd);
+        is_paused || matches!(self, Self::HungAdmission | Self::HungConversion | Self::HungAudit)
+    }
+}
+
+impl std::fmt::Display for Accident {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str(self.to_possible_value().ok_or(std::fmt::Error)?.get_name())
+    }
+}
+
 impl Options {
+    /// A round that is narrowed to a kind, a verb or phases has only the accidents that are asked for.
+    pub(super) fn accidents(&self) -> &[Accident] {
+        let is_narrowed = self.kind.is_some() || self.verb.is_some() || !self.phases.is_empty();
+        match &self.accidents {
+            Some(named) if !named.is_empty() => named,
+            None if is_narrowed => &[],
+            _ => Accident::value_variants(),
+        }
+    }
+
+    pub(super) fn has_phases(&self) -> bool {
+        self.accidents.is_none() || !self.phases.is_empty()
+    }
+
     /// A number below `bound`. It depends only on the seed and `purpose`, so pinning one choice leaves the others.
     pub(super) fn draw(&self, purpose: &str, bound: usize) -> usize {
         (xxhash_rust::xxh3::xxh3_64_with_seed(purpose.as_bytes(), self.seed) % bound as u64) as usize

@@ -1,11 +1,11 @@
-//! One round of the memory search: a new cluster goes through all phases.
+//! The phases of a round: a new cluster is filled to its budget, and then gets every verb and faults.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use api_json::{Value, json};
+use api_json::Value;
 use api_kinds::path::text;
 use clap::ValueEnum;
 use futures::TryStreamExt;
@@ -14,18 +14,18 @@ use futures::stream::FuturesUnordered;
 use http::Method;
 use rustix::process::Signal;
 
+use super::bystanders::Bystanders;
 use super::call::{Call, Outcome, Reading, Response};
-use super::clients::{ADMIN, Clients, TENANT_GROUP};
+use super::clients::{ADMIN, Clients};
 use super::grpc_verbs::{self, KEY_PREFIX, LEASE_ID};
-use super::masters::{Masters, VOTERS};
+use super::masters::{Masters, STORE_BUDGET, VOTERS};
 use super::objects::{self, KEYS, LABEL, Objects, Target, relabel};
 use super::options::{Options, Phase, Shape};
 use super::wait::until;
-use super::{heartbeats, rest_verbs};
-use crate::seeds::{self, Seed};
+use super::{fixtures, heartbeats, rest_verbs};
+use crate::seeds::Seed;
 
 const STORE_SIZE: &str = "trireme_store_size_bytes";
-const STORE_BUDGET: &str = "trireme_store_memory_budget_bytes";
 /// The size of a transaction of keys, and of the value that lengthens the log: a third of what etcd allows.
 const WRITE_BYTES: usize = 512 << 10;
 /// etcd's limit for a transaction.
@@ -55,7 +55,7 @@ struct Round<'a> {
 }
 
 pub(super) async fn run(options: &Options, seeds: &[Seed]) -> Result<()> {
-    let masters = Masters::found(options).await?;
+    let masters = Masters::found(options, |_| Ok(Vec::new())).await?;
     let clients = Clients::new(&masters).await?;
     let mut round = Round::prepare(options, seeds, &masters, &clients).await?;
     let mut heartbeats = Box::pin(heartbeats::send(&masters));
@@ -66,10 +66,11 @@ pub(super) async fn run(options: &Options, seeds: &[Seed]) -> Result<()> {
             continue;
         }
         let started = Instant::now();
+        let mut bystanders = Bystanders::default();
         let result = tokio::select! {
             result = masters.monitor() => result,
             result = &mut heartbeats => result,
-            result = Box::pin(round.run_phase(phase)) => result,
+            result = Box::pin(round.run_phase(phase, &mut bystanders)) => result,
         };
 
         round.record_peaks();
@@ -79,8 +80,8 @@ pub(super) async fn run(options: &Options, seeds: &[Seed]) -> Result<()> {
             started.elapsed().as_secs(),
             clients.outcomes.take()
         );
-        for (verb, finding) in clients.findings.take() {
-            println!("    FINDING: {verb}: {finding:#}");
+        for finding in [clients.take_findings(), bystanders.findings(None)].concat() {
+            println!("    FINDING: {finding}");
             finding_count += 1;
         }
         masters
@@ -99,20 +100,7 @@ impl<'a> Round<'a> {
         masters: &'a Masters,
         clients: &'a Clients<'a>,
     ) -> Result<Self> {
-        until("the budget follows the memory limit", async || {
-            Ok((1..options.memory_mib << 20).contains(&masters.gauge(STORE_BUDGET).await?).then_some(()))
-        })
-        .await?;
-
-        let binding = json!({
-            "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding", "metadata": {"name": TENANT_GROUP},
-            "roleRef": {"kind": "ClusterRole", "name": "cluster-admin"}, "subjects": [{"kind": "Group", "name": TENANT_GROUP}],
-        });
-        // The quota would refuse pods before the budget does.
-        let fixtures = seeds::fixtures().filter(|fixture| fixture["kind"] != "ResourceQuota");
-        for object in fixtures.chain([binding, heartbeats::lease()]) {
-            clients.create(&object).await?;
-        }
+        fixtures::create(options, masters, clients).await?;
         clients.retry(ADMIN, 0, &grpc_verbs::grant_lease()?).await?;
         clients.require(&lengthen_log()).await?;
         clients.require(&grpc_verbs::put_medium_key()).await?;
@@ -145,7 +133,13 @@ impl<'a> Round<'a> {
         })
     }
 
-    async fn run_phase(&mut self, phase: Phase) -> Result<()> {
+    async fn run_phase(&mut self, phase: Phase, bystanders: &mut Bystanders) -> Result<()> {
+        if !phase.stops_masters() {
+            for master in 0..VOTERS {
+                bystanders.add(self.clients, master, &[Outcome::Full, Outcome::Unavailable]).await?;
+            }
+        }
+
         match phase {
             Phase::Fill => self.fill().await?,
             Phase::Lag => self.lag_follower().await?,
@@ -165,6 +159,7 @@ impl<'a> Round<'a> {
             Phase::Delete => self.delete_everything().await?,
             Phase::Replay => self.masters.restart_voters().await?,
         }
+        bystanders.wait_for_turns(1).await;
         heartbeats::wait_until_nodes_are_ready(self.clients).await
     }
 
