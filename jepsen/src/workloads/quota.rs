@@ -13,7 +13,7 @@ use crate::common::history::{Call, End};
 use crate::round::kubernetes::{Answer, Session};
 use crate::round::{NAMESPACE, Round};
 
-/// The Secrets that the quota allows: fewer than there are clients. No other workload makes any.
+/// The Secrets that the quota allows: fewer than there are clients. No other workload makes any in its namespace.
 pub const LIMIT: usize = 2;
 
 /// The workload.

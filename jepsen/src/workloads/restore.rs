@@ -13,11 +13,13 @@ use serde_json::{Value, json};
 
 use super::workload::Workload;
 use crate::common::history::{Call, End};
+use crate::round::Round;
 use crate::round::kubernetes::{Answer, Session};
-use crate::round::{NAMESPACE, Round};
 
 /// Few, so that most writes replace or delete one.
 const OBJECTS: u32 = 8;
+/// Not in the workloads' namespace, where the workload `quota` limits and counts Secrets.
+const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 /// Restores in a round, each of which starts a master.
 const RESTORES: usize = 8;
 /// How long a change may take to reach the backup.
@@ -36,10 +38,6 @@ pub static WORKLOAD: Workload = Workload {
     finish: Some(|round, _| finish(round).boxed()),
 };
 
-fn collection() -> String {
-    format!("/api/v1/namespaces/{NAMESPACE}/secrets")
-}
-
 /// The uid and the data of each Secret of a list. A restore changes the revisions.
 fn content(list: &Value) -> Value {
     let items = list["items"].as_array().into_iter().flatten();
@@ -57,16 +55,16 @@ async fn run(round: Arc<Round>) -> Result<()> {
     while !round.is_over() {
         let master = random.random_range(0..round.cluster.masters());
         let name = format!("restore-{}", random.random_range(0..OBJECTS));
-        let path = format!("{}/{name}", collection());
+        let path = format!("{SECRETS}/{name}");
         let secret = json!({"metadata": {"name": name}, "stringData": {"v": random.random::<u64>().to_string()}});
         // Whatever becomes of a write, the lists say what is true.
         match random.random_range(0..5) {
             0 => session.delete(master, &path, &Value::Null).await,
-            1 | 2 => session.post(master, &collection(), &secret).await,
+            1 | 2 => session.post(master, SECRETS, &secret).await,
             _ => session.merge(master, &path, &secret).await,
         };
         let ticket = round.recorder.invoke(call(&round, "list", master, Value::Null));
-        let answer = session.get(master, &collection()).await;
+        let answer = session.get(master, SECRETS).await;
         let end = answer.end_of_read(|list| json!({"position": revision(&list), "content": content(&list)}));
         round.recorder.complete(ticket, end);
         let pause = random.random_range(0..80);
@@ -85,7 +83,8 @@ async fn finish(round: Arc<Round>) -> Result<()> {
         return Ok(());
     }
     let mut session = Session::new(round.clone());
-    let last = session.post(0, &collection(), &json!({"metadata": {"name": "last"}})).await;
+    let last = session.post(0, SECRETS, &json!({"metadata": {"name": "last"}})).await;
+    anyhow::ensure!(!matches!(last, Answer::Refused { .. }), "the write before the restores was refused: {last:?}");
     let Answer::Done(last) = last else { return Ok(()) };
     let written = Instant::now();
     let mut tick = tokio::time::interval(Duration::from_millis(100));
@@ -137,7 +136,7 @@ async fn restore(round: &Round, f: &'static str, input: Value, at: Option<String
             anyhow::Ok((cluster, summary))
         })
         .await??;
-        let list = cluster.client(0).await?.get(&collection()).await?.success()?;
+        let list = cluster.client(0).await?.get(SECRETS).await?.success()?;
         anyhow::Ok(
             json!({"position": summary["fromRevision"], "warnings": summary["warnings"], "content": content(&list)}),
         )
