@@ -16,6 +16,7 @@
 pub mod checkers;
 pub mod cluster;
 pub mod common;
+pub mod faults_only;
 pub mod lasting;
 pub mod nemeses;
 pub mod planted;

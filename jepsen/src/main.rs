@@ -1,7 +1,8 @@
-//! The command line of the black-box test: `./x chaos`.
+//! The command line of the black-box test: `./x chaos`, and the service `chaos` of `docker-compose.yml`.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 use jepsen::cluster::compose::Compose;
 use jepsen::cluster::disk::Disk;
+use jepsen::cluster::docker::Image;
 use jepsen::cluster::links::Link;
 use jepsen::cluster::network::{self, Network};
 use jepsen::cluster::{Loopback, Site, binary};
@@ -19,19 +21,22 @@ use jepsen::nemeses::nemesis::Nemesis;
 use jepsen::progress::{print, summary};
 use jepsen::runner::{self, RoundPlan};
 use jepsen::workloads::workload::Workload;
-use jepsen::{lasting, nemeses, planted, program, report, workloads};
+use jepsen::{faults_only, lasting, nemeses, planted, program, report, workloads};
+use rustix::process::{Gid, Uid};
 
 /// A full run adds one round under lasting conditions, which takes about a minute, for each ten minutes of faults.
 const SECONDS_PER_LASTING_ROUND: u64 = 600;
 /// A full run adds rounds without writes, of this share of its length. Steady writes hide a master that needs one to recover.
 const QUIET_SHARE: f64 = 0.2;
+/// A week. The whole schedule is drawn at the start, and must fit into memory.
+const MINUTES_MAX: f64 = 10_080.0;
 
 /// Runs a cluster of real processes under faults, and checks what its clients saw.
 #[derive(Clone, Parser)]
 #[command(name = "chaos")]
 struct Arguments {
     /// How long faults go on, all rounds together.
-    #[arg(long, default_value_t = 1.0)]
+    #[arg(long, default_value_t = 1.0, value_parser = parse_minutes)]
     minutes: f64,
     /// 3 or 5; without it, half of the time each.
     #[arg(long)]
@@ -55,11 +60,17 @@ struct Arguments {
     /// engine, or one that is started for it.
     #[arg(long, conflicts_with_all = ["loopback", "latency", "planted"])]
     compose: bool,
+    /// Runs as the service `chaos` of docker-compose.yml, whose entry point has this flag.
+    #[arg(long, hide = true, conflicts_with_all = ["compose", "planted", "lasting", "keep", "command"])]
+    in_docker: bool,
+    /// With `docker compose run --rm chaos`: injects faults into the project's running cluster, without workloads or a report.
+    #[arg(long, requires = "in_docker", conflicts_with_all = ["masters", "workload", "latency", "loopback", "sample", "out"])]
+    faults_only: bool,
     /// The first of forty ports on loopback.
     #[arg(long, default_value_t = 26_000)]
     base_port: u16,
-    /// The folder for reports and histories.
-    #[arg(long, default_value = "target/chaos")]
+    /// The folder for reports and histories. In Docker, the default is chaos-reports.
+    #[arg(long, default_value = "target/chaos", default_value_if("in_docker", "true", "chaos-reports"))]
     out: PathBuf,
     /// Shows that planted bugs are found: all, or the one that is named. TRIREME_BIN must name a binary that has them.
     #[arg(long, value_name = "BUG", num_args = 0..=1, default_missing_value = "all")]
@@ -79,11 +90,20 @@ struct Arguments {
     command: Vec<OsString>,
 }
 
+fn parse_minutes(text: &str) -> Result<f64> {
+    let minutes = text.parse()?;
+    ensure!((0.0..=MINUTES_MAX).contains(&minutes), "it must be from 0 to {MINUTES_MAX}");
+    Ok(minutes)
+}
+
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     // Before any thread is started: all of them must run in the clients' namespace.
-    let isolated =
-        if arguments.loopback || arguments.compose { Err(anyhow::anyhow!("as asked")) } else { network::enter() };
+    let isolated = if arguments.loopback || arguments.compose || arguments.faults_only {
+        Err(anyhow::anyhow!("as asked"))
+    } else {
+        network::enter()
+    };
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -94,8 +114,9 @@ fn main() -> ExitCode {
     // The runtime is dropped at the end, interrupted or not, and with it all processes.
     let outcome = runtime.block_on(async {
         tokio::select! {
-            outcome = exit_code(arguments, isolated) => outcome,
+            biased;
             signal = interrupted() => Err(signal),
+            outcome = exit_code(arguments, isolated) => outcome,
         }
     });
     match outcome {
@@ -107,17 +128,14 @@ fn main() -> ExitCode {
     }
 }
 
-/// Waits for SIGINT or SIGTERM.
+/// Waits for SIGINT, SIGTERM, SIGHUP or SIGQUIT.
 async fn interrupted() -> anyhow::Error {
     use tokio::signal::unix::{SignalKind, signal};
-    let (Ok(mut interrupt), Ok(mut terminate)) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
-    else {
+    let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()];
+    let Ok(mut signals) = kinds.into_iter().map(signal).collect::<Result<Vec<_>, _>>() else {
         return std::future::pending().await;
     };
-    tokio::select! {
-        _ = interrupt.recv() => {}
-        _ = terminate.recv() => {}
-    }
+    futures::future::select_all(signals.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
     anyhow::anyhow!("interrupted")
 }
 
@@ -159,6 +177,16 @@ fn possible(nemeses: Vec<&'static Nemesis>, site: &dyn Site, disks: bool, named:
     kept
 }
 
+/// Fails unless all these nemeses are possible here.
+fn require(nemeses: &[&'static Nemesis], site: &dyn Site, disks: bool) -> Result<()> {
+    for nemesis in nemeses {
+        if let Some(why) = nemesis.requires.missing(site, disks) {
+            bail!("nemesis {}: {why}", nemesis.name);
+        }
+    }
+    Ok(())
+}
+
 /// Keeps the workloads that this binary can serve; prints which it cannot.
 fn servable(mut workloads: Vec<&'static Workload>, etcd: bool) -> Vec<&'static Workload> {
     workloads.retain(|workload| {
@@ -198,11 +226,7 @@ async fn run_command(arguments: &Arguments, isolated: &Result<()>) -> Result<u8>
     let failovers = program::FAILOVERS.into_iter().filter_map(nemeses::find);
     let failovers: Vec<_> = failovers.filter(|nemesis| nemesis.requires.missing(&*site, disks).is_none()).collect();
     let nemeses = chosen(&arguments.nemesis, &failovers, nemeses::find)?;
-    for nemesis in &nemeses {
-        if let Some(why) = nemesis.requires.missing(&*site, disks) {
-            bail!("nemesis {}: {why}", nemesis.name);
-        }
-    }
+    require(&nemeses, &*site, disks)?;
     program::run(&arguments.command, site, masters, seed, &nemeses, arguments.keep).await
 }
 
@@ -219,7 +243,14 @@ async fn run(arguments: Arguments, isolated: Result<()>) -> Result<usize> {
         Some(other) => bail!("--masters {other}: 3 or 5"),
     };
     let seed = arguments.seed.unwrap_or_else(|| rand::random::<u32>().into());
+    if arguments.faults_only {
+        let usual: Vec<_> = faults_only::NEMESES.into_iter().filter_map(nemeses::find).collect();
+        let nemeses = chosen(&arguments.nemesis, &usual, nemeses::find)?;
+        faults_only::run(seed, Duration::from_secs_f64(arguments.minutes * 60.0), &nemeses).await?;
+        return Ok(0);
+    }
     let disks = !arguments.compose
+        && !arguments.in_docker
         && Disk::check_support().inspect_err(|why| print(&format!("no simulated disks: {why:#}"))).is_ok();
     if let Some(bug) = &arguments.planted {
         let create = |masters, seed| process_site(masters, seed, &arguments, &isolated);
@@ -259,6 +290,14 @@ async fn run_rounds(
     isolated: &Result<()>,
 ) -> Result<usize> {
     let length = round_length(arguments, sizes);
+    let mut environment = Vec::new();
+    if arguments.in_docker {
+        let image = Image::unpack()?;
+        print(&format!("image {}", image.name));
+        environment = image.environment;
+    }
+    let out = &arguments.out;
+    as_user(arguments, || Ok(std::fs::create_dir_all(out)?)).with_context(|| format!("creating {}", out.display()))?;
     let etcd = binary::serves_etcd()?;
     let mut anomalies = 0;
     for &masters in sizes {
@@ -266,9 +305,19 @@ async fn run_rounds(
         let site = site(masters, seed, arguments, isolated)?;
         let mut usual = nemeses::ALL.to_vec();
         usual.retain(|nemesis| !arguments.sample || !nemeses::BEYOND_SAMPLE.contains(&nemesis.name));
+        if arguments.in_docker {
+            usual.retain(|it| program::FAILOVERS.contains(&it.name) && !it.requires.is_of_other_site(&*site));
+        }
         let nemeses = chosen(&arguments.nemesis, &usual, nemeses::find)?;
+        // A run that skipped its partitions must not pass.
+        if arguments.in_docker {
+            require(&nemeses, &*site, disks)?;
+        }
         let mut workloads = chosen(&arguments.workload, workloads::ALL, workloads::find)?;
-        workloads.retain(|workload| !arguments.sample || !workloads::BEYOND_SAMPLE.contains(&workload.name));
+        let ignores_speed = arguments.sample || arguments.in_docker;
+        if ignores_speed && arguments.workload.is_empty() {
+            workloads.retain(|workload| !workloads::BEYOND_SAMPLE.contains(&workload.name));
+        }
         let plan = RoundPlan {
             masters,
             length,
@@ -277,16 +326,17 @@ async fn run_rounds(
             nemeses: possible(nemeses, &*site, disks, !arguments.nemesis.is_empty()),
             site,
             disks,
-            environment: Vec::new(),
+            environment: environment.clone(),
             keep: arguments.keep,
-            ignores_speed: arguments.sample,
+            ignores_speed,
             prints_progress: true,
         };
         let result = runner::run(plan).await?;
         summary(&result);
         let folder = arguments.out.join(format!("{seed}-{masters}"));
         let again = replay(arguments, seed, masters);
-        write(&folder, &result, &again).with_context(|| format!("writing {}", folder.display()))?;
+        as_user(arguments, || write(&folder, &result, &again))
+            .with_context(|| format!("writing {}", folder.display()))?;
         print(&format!("report and histories: {}", folder.display()));
         if let Some(folder) = &result.folder {
             print(&format!("logs and data: {}", folder.display()));
@@ -309,8 +359,22 @@ fn chosen<T: Copy>(names: &[String], all: &[T], find: fn(&str) -> Option<T>) -> 
     }
 }
 
+/// In Docker, writes files as the owner of the project's directory, who could not delete those of root.
+fn as_user(arguments: &Arguments, write: impl FnOnce() -> Result<()> + Send) -> Result<()> {
+    if !arguments.in_docker {
+        return write();
+    }
+    let project = std::fs::metadata(".")?;
+    let write = || {
+        rustix::thread::set_thread_gid(Gid::from_raw(project.gid()))?;
+        rustix::thread::set_thread_uid(Uid::from_raw(project.uid()))?;
+        write()
+    };
+    std::thread::scope(|scope| scope.spawn(write).join()).map_err(|_| anyhow::anyhow!("a thread panicked"))?
+}
+
 /// Writes the report, and the history of each workload in EDN.
-fn write(folder: &std::path::Path, result: &RoundResult, again: &str) -> Result<()> {
+fn write(folder: &Path, result: &RoundResult, again: &str) -> Result<()> {
     std::fs::create_dir_all(folder)?;
     let title = format!("Chaos: {}", folder.file_name().unwrap_or_default().to_string_lossy());
     std::fs::write(folder.join("report.html"), report::page(&title, again, result))?;
@@ -325,7 +389,8 @@ fn write(folder: &std::path::Path, result: &RoundResult, again: &str) -> Result<
 
 fn replay(arguments: &Arguments, seed: u64, masters: usize) -> String {
     let sizes = if arguments.masters.is_some() { 1.0 } else { 2.0 };
-    let mut command = format!("./x chaos --seed {seed} --masters {masters} --minutes {}", arguments.minutes / sizes);
+    let program = if arguments.in_docker { "docker compose run --rm chaos" } else { "./x chaos" };
+    let mut command = format!("{program} --seed {seed} --masters {masters} --minutes {}", arguments.minutes / sizes);
     if arguments.latency > 0 {
         command.push_str(&format!(" --latency {}", arguments.latency));
     }

@@ -14,7 +14,6 @@ use tokio::process::{Child, Command};
 use tokio::sync::watch;
 
 use crate::cluster::{Cluster, Options, SERVING_LIMIT, Site, name};
-use crate::common::history::Recorder;
 use crate::nemeses::nemesis::{Nemesis, Requirement};
 use crate::progress::print;
 use crate::round::Round;
@@ -69,21 +68,7 @@ pub async fn run(
         .with_context(|| format!("starting {}", program.display()))?;
 
     let (end, stop) = watch::channel(false);
-    let round = Round {
-        cluster,
-        recorder: Recorder::new(Instant::now()),
-        samples: Default::default(),
-        faults: Default::default(),
-        timeline: Default::default(),
-        exits: Default::default(),
-        network: Default::default(),
-        probe: None,
-        stalls: Arc::default(),
-        first_revision: 0,
-        seed,
-        ignores_speed: false,
-        stop,
-    };
+    let round = Round::without_checks(cluster, seed, stop);
     let layers = schedule::draw(seed, SCHEDULE, masters, nemeses).into_iter().map(|steps| schedule::run(&round, steps));
     let outcome = tokio::select! {
         status = child.wait() => status.context("waiting for the command"),

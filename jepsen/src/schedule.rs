@@ -32,26 +32,21 @@ pub struct Step {
 
 /// Draws the faults of each layer for a round of this length. Every nemesis has its turn before any has its second.
 pub fn draw(seed: u64, length: Duration, masters: usize, nemeses: &[&'static Nemesis]) -> Vec<Vec<Step>> {
-    LAYERS
-        .iter()
-        .map(|layer| draw_layer(&mut seeded(seed, &format!("{layer:?}")), length, masters, *layer, nemeses))
-        .collect()
+    let draw_layer = |layer: &Layer| {
+        let of_layer: Vec<_> = nemeses.iter().copied().filter(|nemesis| nemesis.layer == *layer).collect();
+        draw_sequence(&mut seeded(seed, &format!("{layer:?}")), length, masters, &of_layer)
+    };
+    LAYERS.iter().map(draw_layer).collect()
 }
 
-fn draw_layer(
-    random: &mut StdRng,
-    length: Duration,
-    masters: usize,
-    layer: Layer,
-    nemeses: &[&'static Nemesis],
-) -> Vec<Step> {
-    let all: Vec<&'static Nemesis> = nemeses.iter().copied().filter(|nemesis| nemesis.layer == layer).collect();
+/// Draws faults that never overlap.
+pub fn draw_sequence(random: &mut StdRng, length: Duration, masters: usize, all: &[&'static Nemesis]) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut turn: Vec<&'static Nemesis> = Vec::new();
     let mut at = CALM_BEFORE_MS;
     while !all.is_empty() {
         if turn.is_empty() {
-            turn.clone_from(&all);
+            turn.extend(all);
             turn.shuffle(random);
         }
         let Some(nemesis) = turn.pop() else { break };

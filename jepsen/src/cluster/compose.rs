@@ -17,14 +17,15 @@ use tests_e2e::pages::root;
 use super::site::{Containers, Site, name};
 
 /// The number of masters in the file, with its profile for five.
-const MASTERS: usize = 5;
+pub(super) const MASTERS: usize = 5;
 /// The services that are started beside masters. Certificates live longer than a round, so the service that renews them is not.
 const OTHERS: &[&str] = &["certs", "front", "w1", "w2"];
 /// How often docker is asked whether a master has exited: each question is a process.
 const EXIT_POLL: Duration = Duration::from_secs(2);
 /// The ports on which masters listen in their containers.
-const API_PORT: u16 = 6443;
-const ETCD_PORT: u16 = 2379;
+pub(super) const API_PORT: u16 = 6443;
+pub(super) const ETCD_PORT: u16 = 2379;
+pub(super) const PEER_PORT: u16 = 2380;
 
 /// A compose project. When dropped it is taken down, with its volumes and images.
 pub struct Compose {
@@ -349,7 +350,7 @@ impl Site for Compose {
     /// The address at which other masters reach it.
     fn peer(&self, index: usize) -> SocketAddr {
         let last = u8::try_from(11 + index).expect("a handful of masters");
-        ([10, 231, u8::try_from(self.net).expect("below 200"), last], 2380).into()
+        ([10, 231, u8::try_from(self.net).expect("below 200"), last], PEER_PORT).into()
     }
 
     fn etcd(&self, index: usize) -> SocketAddr {

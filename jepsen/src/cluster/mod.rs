@@ -6,9 +6,11 @@ mod certificates;
 pub mod clock;
 pub mod compose;
 pub mod disk;
+pub mod docker;
 pub mod links;
 pub mod network;
 mod process;
+pub mod project;
 mod site;
 
 use std::path::{Path, PathBuf};
@@ -382,7 +384,7 @@ impl Cluster {
     /// # Errors
     /// When it does not answer.
     pub async fn client_within(&self, index: usize, limit: Duration) -> Result<Client> {
-        let connecting = Client::connect(self.site.api(index), &self.credentials);
+        let connecting = Client::connect_as(self.site.api(index), self.site.certified_ip(index), &self.credentials);
         tokio::time::timeout(limit, connecting).await.context("connecting")?
     }
 

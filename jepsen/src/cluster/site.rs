@@ -1,7 +1,7 @@
 //! Where masters run: their addresses, their network, and whether they are processes or containers.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::process::{Child, Command};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub fn name(index: usize) -> String {
     format!("m{}", index + 1)
 }
 
-/// Where the masters of a cluster run. The addresses of a master never change.
+/// Where the masters of a cluster run. The addresses of a master change only in a user's project.
 pub trait Site: Send + Sync {
     /// The API address of a master.
     fn api(&self, index: usize) -> SocketAddr;
@@ -27,6 +27,11 @@ pub trait Site: Send + Sync {
 
     /// The etcd address of a master.
     fn etcd(&self, index: usize) -> SocketAddr;
+
+    /// An address that a master's certificate names.
+    fn certified_ip(&self, index: usize) -> IpAddr {
+        self.api(index).ip()
+    }
 
     /// Starts a process of a master, or of the nodes, in its network.
     ///

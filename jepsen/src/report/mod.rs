@@ -17,8 +17,8 @@ const ANOMALIES_MAX: usize = 20;
 const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;max-width:1100px;margin:2em auto;padding:0 1em;color:#222}\
 h1{font-size:1.5em}h2{font-size:1.15em;margin-top:2em}table{border-collapse:collapse}td,th{padding:.25em .8em;\
 text-align:left;border-bottom:1px solid #ddd;vertical-align:top}pre{background:#f6f6f6;padding:.8em;overflow:auto;\
-font-size:12px}.ok{color:#17692b}.bad{color:#a11;font-weight:600}svg{width:100%;height:auto}text{font:11px system-ui}\
-.note{color:#666}";
+font-size:12px}.ok{color:#17692b}.bad{color:#a11;font-weight:600}svg{width:100%;height:auto;overflow:visible}\
+text{font:11px system-ui}.note{color:#666}";
 
 /// The page. `title` names the round, `again` is the command that repeats it.
 pub fn page(title: &str, again: &str, result: &RoundResult) -> String {
@@ -30,11 +30,12 @@ pub fn page(title: &str, again: &str, result: &RoundResult) -> String {
          <h1>{title}</h1><p>Again: <code>{}</code></p>",
         escape(again)
     );
-    checks(&mut html, result);
+    verdict(&mut html, result);
     html.push_str("<h2>Effects on clients</h2>");
     html.push_str(&chart::latency(&result.record));
     html.push_str(&chart::throughput(&result.record));
     html.push_str(&chart::masters(&result.record));
+    checks(&mut html, result);
     effects(&mut html, result);
     faults(&mut html, result);
     elections(&mut html, result);
@@ -49,6 +50,18 @@ fn escape(text: &str) -> String {
 
 fn seconds(at: Duration) -> String {
     format!("{:.2} s", at.as_secs_f64())
+}
+
+fn verdict(html: &mut String, result: &RoundResult) {
+    let (class, word) = if result.anomalies() == 0 { ("ok", "Passed") } else { ("bad", "Failed") };
+    let _ = write!(
+        html,
+        "<p class={class}><b>{word}:</b> {} anomalies in {} calls to {} masters, under {} faults.</p>",
+        result.anomalies(),
+        result.record.ops.len(),
+        result.record.masters,
+        result.record.faults.len()
+    );
 }
 
 fn checks(html: &mut String, result: &RoundResult) {

@@ -5,7 +5,7 @@ pub mod kubernetes;
 pub mod service;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -57,6 +57,25 @@ pub struct Round {
 }
 
 impl Round {
+    /// A round that begins now, and that a user's program judges.
+    pub fn without_checks(cluster: Cluster, seed: u64, stop: watch::Receiver<bool>) -> Self {
+        Self {
+            cluster,
+            recorder: Recorder::new(Instant::now()),
+            samples: Default::default(),
+            faults: Default::default(),
+            timeline: Default::default(),
+            exits: Default::default(),
+            network: Default::default(),
+            probe: None,
+            stalls: Arc::default(),
+            first_revision: 0,
+            seed,
+            ignores_speed: false,
+            stop,
+        }
+    }
+
     /// The random numbers of one client: the same for the same seed and name.
     pub fn random(&self, name: &str) -> StdRng {
         seeded(self.seed, name)

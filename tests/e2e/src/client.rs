@@ -1,6 +1,6 @@
 //! A small HTTP/2 client over mutual TLS: one connection, many requests at once.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -149,9 +149,17 @@ impl Client {
     /// # Errors
     /// When nothing listens there, or its certificate is not of the cluster's authority.
     pub async fn connect(address: SocketAddr, credentials: &Credentials) -> Result<Self> {
+        Self::connect_as(address, address.ip(), credentials).await
+    }
+
+    /// Connects to a server whose certificate names another address.
+    ///
+    /// # Errors
+    /// As [`Client::connect`].
+    pub async fn connect_as(address: SocketAddr, certified: IpAddr, credentials: &Credentials) -> Result<Self> {
         let socket = TcpStream::connect(address).await.with_context(|| format!("connecting to {address}"))?;
         socket.set_nodelay(true)?;
-        let name = ServerName::from(address.ip());
+        let name = ServerName::from(certified);
         let stream = TlsConnector::from(credentials.0.clone()).connect(name, socket).await?;
         let (alive, tasks) = watch::channel(());
         let executor = ConnectionTasks(alive);
