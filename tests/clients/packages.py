@@ -11,6 +11,10 @@ LANGUAGES = ["python", "go", "rust"]
 # git maps this address to the local repository. Go takes a path with .git for a repository without asking its host.
 ADDRESS = "git.invalid/trireme.git"
 DRIVERS = TREE / "tests/clients/drivers"
+# The lowest versions that the libraries support. Go's modules are in its go.mod.
+LOWEST_GO = "go-nocgo=1.23"
+LOWEST_PYTHON = "python=3.9"
+LOWEST_PACKAGES = ["grpcio==1.51.1", "protobuf==4.21.12", "PyYAML==5.4.1"]
 MANIFEST = """\
 [package]
 name = "programs"
@@ -43,6 +47,23 @@ def install_python(url: str) -> None:
         program.chmod(0o755)
 
 
+def from_conda(package: str) -> Path:
+    """The `bin` of an environment with this package."""
+
+    def fill(folder: Path) -> None:
+        run("micromamba", "create", "--yes", "--prefix", folder / "prefix", "--channel", "conda-forge", package)
+
+    return Path(tools.cached(package.replace("=", "-"), fill), "prefix/bin")
+
+
+def install_lowest_python() -> None:
+    run(from_conda(LOWEST_PYTHON) / "python3", "-m", "venv", "lowest")
+    run("lowest/bin/pip", "install", "repository/api/client/python", *LOWEST_PACKAGES)
+    program = Path("lowest-python-driver")
+    program.write_text(f"#!/usr/bin/env -S GRPC_VERBOSITY=NONE lowest/bin/python3\n{(DRIVERS / 'python.py').read_text()}")
+    program.chmod(0o755)
+
+
 def check_python_builds() -> None:
     """A wheel from the source distribution, and an editable installation, both have the generated code and its types."""
     project = "repository/api/client/python"
@@ -68,7 +89,8 @@ def install_go(url: str) -> None:
     mapping = ["GIT_CONFIG_COUNT=1", f"GIT_CONFIG_KEY_0=url.{url}.insteadOf", f"GIT_CONFIG_VALUE_0=https://{ADDRESS.removesuffix('.git')}"]
     # The dependencies come from Go's cache.
     run("go", "-C", "repository/api/client/go", "mod", "download")
-    go = ["unshare", "--net", "env", *mapping, "GIT_ALLOW_PROTOCOL=file:https", f"GOPRIVATE={ADDRESS}", "GOPROXY=off", "go", "-C", "go"]
+    go = ["unshare", "--net", "env", *mapping, "GIT_ALLOW_PROTOCOL=file:https", f"GOPRIVATE={ADDRESS}", "GOPROXY=off"]
+    go += ["GOROOT=", "GOTOOLCHAIN=local", "CGO_ENABLED=0", str(from_conda(LOWEST_GO) / "go"), "-C", "go"]
     run(*go, "mod", "init", "driver")
     run(*go, "get", f"{ADDRESS}/api/client/go@{version}")
     run(*go, "build", "-buildvcs=false", "-o", "../go-driver")

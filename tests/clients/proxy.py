@@ -12,6 +12,7 @@ class Proxy:
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"http://jane:secret@127.0.0.1:{self._listener.getsockname()[1]}"
         self.tunnels = 0
+        self.relayed_bytes = 0
         # Bytes pass while these are set.
         self.requests = threading.Event()
         self.responses = threading.Event()
@@ -31,13 +32,13 @@ class Proxy:
             if head.startswith(b"CONNECT ") and base64.b64encode(b"jane:secret") in head:
                 self.tunnels += 1
                 client.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
-                threading.Thread(target=relay, args=[client, master, self.requests], daemon=True).start()
-                relay(master, client, self.responses)
+                threading.Thread(target=self._relay, args=[client, master, self.requests], daemon=True).start()
+                self._relay(master, client, self.responses)
 
-
-def relay(source: socket.socket, target: socket.socket, gate: threading.Event) -> None:
-    with suppress(OSError):
-        while data := source.recv(1 << 16):
-            gate.wait()
-            target.sendall(data)
-        target.shutdown(socket.SHUT_WR)
+    def _relay(self, source: socket.socket, target: socket.socket, gate: threading.Event) -> None:
+        with suppress(OSError):
+            while data := source.recv(1 << 16):
+                gate.wait()
+                self.relayed_bytes += len(data)
+                target.sendall(data)
+            target.shutdown(socket.SHUT_WR)

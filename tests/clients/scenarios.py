@@ -3,9 +3,11 @@
 import base64
 import json
 import os
+import shutil
 import signal
 import socket
 import subprocess
+import tempfile
 import time
 import unittest
 import uuid
@@ -62,6 +64,38 @@ def sample_kubeconfigs() -> list[tuple[str, str, str]]:
     ]
 
 
+def sample_proxies(test: unittest.TestCase) -> list[tuple[str, dict[str, str], bool]]:
+    """The name of each sample, its environment, and whether the cluster is reached."""
+    working = Proxy(FRONT_DOOR_PORT).url
+    silent_port = test.enterContext(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+    # This address leads to this network namespace, and does not count as loopback.
+    direct = f"0.0.0.0:{FRONT_DOOR_PORT}"
+
+    def sample(server: str, **variables: str) -> dict[str, str]:
+        return variables | {"KUBECONFIG": save(kubeconfig({"server": f"https://{server}", "tls-server-name": "kubernetes"}))}
+
+    return [
+        ("only the proxy knows the name", sample("master.invalid:6443", HTTPS_PROXY=working), True),
+        ("the direct route is silent", sample(f"0.0.0.0:{silent_port}", https_proxy=working), True),
+        ("the proxy is silent", sample(direct, https_proxy=f"127.0.0.1:{silent_port}"), True),
+        ("the proxy is malformed", sample(direct, https_proxy="ftp://["), True),
+        ("NO_PROXY", sample("master.invalid:6443", https_proxy=working, NO_PROXY="other, .invalid"), False),
+        ("loopback", sample("127.0.0.1:1", https_proxy=working), False),
+    ]
+
+
+def issue_certificate(directory: str, end: float) -> None:
+    """Writes an administrator's user.crt and user.key."""
+    Path(directory, "index").write_text("")
+    settings = "[ca]\ndatabase=index\nrand_serial=yes\npolicy=any\n[any]\nO=supplied\nCN=supplied\n[user]\nextendedKeyUsage=clientAuth\n"
+    Path(directory, "ca.cnf").write_text(settings)
+    openssl = ["env", "-C", directory, "openssl"]
+    run(*openssl, *"req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout user.key -out csr -subj /O=system:masters/CN=u".split())
+    sign = "ca -batch -config ca.cnf -name ca -extensions user -md sha256 -notext -outdir . -in csr -out user.crt"
+    ca = ["-cert", "../cluster/ca.crt", "-keyfile", "../cluster/m1/tls/ca.key"]
+    run(*openssl, *sign.split(), *ca, "-enddate", time.strftime("%y%m%d%H%M%SZ", time.gmtime(end)))
+
+
 class Commands(unittest.TestCase):
     def run_all(self, path: str) -> list[subprocess.CompletedProcess[str]]:
         commands = ("health --timeout-ms=60s", "history --brief", "cluster status", "import --check")
@@ -73,6 +107,15 @@ class Commands(unittest.TestCase):
             for result in self.run_all(path):
                 with self.subTest(sample):
                     self.assertEqual(result.returncode == 0, expected == "0", result)
+
+    def test_the_environments_proxy_is_a_fallback(self) -> None:
+        for sample, variables, is_reached in sample_proxies(self):
+            # gRPC tries until its deadline.
+            for command in ["health --timeout-ms=60s", "history --brief", *(["cluster status"] if is_reached else [])]:
+                with self.subTest(sample):
+                    trireme = [os.environ["TRIREME_BIN"], *command.split()]
+                    result = subprocess.run(trireme, env=os.environ | variables, capture_output=True, check=False)
+                    self.assertEqual(result.returncode == 0, is_reached, result)
 
     def test_skipping_verification_is_not_ignored(self) -> None:
         for result in self.run_all(save(kubeconfig({"insecure-skip-tls-verify": True, "certificate-authority-data": None}))):
@@ -110,11 +153,14 @@ class Scenarios(unittest.TestCase):
             client = self.client(TRIREME_MASTERS=f"127.0.0.1:{port.getsockname()[1]}")
             for command in ("put", "version", "leader"):
                 self.assertEqual(client(command, self.name, timeout=SHORT_SECONDS), "not-sent", command)
+            for timeout in (0, SHORT_SECONDS):
+                self.assertEqual(client("put", self.name, "maybe-a-resend", timeout), "unknown")
 
     def test_a_wrong_ca_fails_calls_and_watches_at_once(self) -> None:
         ca = run("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-keyout", "other.key", "-subj", "/CN=other")
         client = self.client(KUBECONFIG=save(kubeconfig({"certificate-authority-data": base64.b64encode(ca.encode()).decode()})))
-        self.assertEqual([client(command, self.name, 1, ENDLESS_SECONDS) for command in ("put", "watch")], ["untrusted"] * 2)
+        for command, argument, expected in (("put", "", "untrusted"), ("watch", 1, "untrusted"), ("put", "maybe-a-resend", "unknown")):
+            self.assertEqual(client(command, self.name, argument, ENDLESS_SECONDS), expected)
 
     def test_local_errors_leave_the_connection_open(self) -> None:
         client, proxy = self.behind_proxy()
@@ -166,6 +212,57 @@ class Scenarios(unittest.TestCase):
             etcdctl.terminate()
         self.assertEqual((while_held, holder("lock", self.name).isdigit()), ("gave-up", True))
 
+    def test_a_try_takes_only_a_free_lock(self) -> None:
+        first, second = self.session(), self.session()
+        token = int(first("try-lock", self.name))
+        self.assertEqual([each("try-lock", self.name) for each in (first, second)], ["held"] * 2)
+        self.assertEqual([first("guarded-put", self.name), first("release")], ["true", "ok"])
+        self.assertLess(token, int(second("try-lock", self.name)))
+
+    def test_a_lock_is_lost_with_its_key_not_its_connection(self) -> None:
+        holder = self.session()
+        holder("lock", self.name)
+        self.assertEqual(holder("lost", timeout=SHORT_SECONDS), "gave-up")
+        local = [os.environ["TRIREME_BIN"], "local", "--dir=cluster"]
+        run(*local, "stop", "front")
+        while_disconnected = holder("lost", timeout=SHORT_SECONDS)
+
+        # The deletion is compacted before the holder is back.
+        run("etcdctl", "del", "--prefix", self.name)
+        revision = json.loads(run("etcdctl", "put", self.name, "later", "--write-out=json"))["header"]["revision"]
+        run("etcdctl", "compact", str(revision))
+        run(*local, "start", "front")
+        self.assertEqual([while_disconnected, holder("lost"), holder("alive"), holder("release")], ["gave-up", "ok", "true", "ok"])
+
+        holder("lock", self.name)
+        self.assertEqual(holder("lost", timeout=SHORT_SECONDS), "gave-up")
+        run("etcdctl", "del", "--prefix", self.name)
+        self.assertEqual(holder("lost"), "ok")
+
+    def test_a_waiter_hears_only_of_its_predecessor(self) -> None:
+        for key in ("holder", "predecessor"):
+            run("etcdctl", "put", f"{self.name}/{key}", "small")
+        waiter, proxy = self.behind_proxy()
+        waiter.send("lock", self.name)
+        self.wait_for_candidates(3)
+        large = "x" * 100_000
+        for value in [large] * 5 + ["small"]:
+            run("etcdctl", "put", f"{self.name}/holder", value)
+        for key in ("holder", "predecessor"):
+            run("etcdctl", "del", f"{self.name}/{key}")
+        self.assertRegex(waiter.receive(), r"^\d+$")
+        # Its first list may have one of the values.
+        self.assertLess(proxy.relayed_bytes, 2 * len(large))
+
+    def test_a_predecessor_that_leaves_hands_nothing_over(self) -> None:
+        for key in ("holder", "predecessor"):
+            run("etcdctl", "put", f"{self.name}/{key}", "small")
+        waiter = self.session()
+        waiter.send("lock", self.name, timeout=5 * SHORT_SECONDS)
+        self.wait_for_candidates(3)
+        run("etcdctl", "del", f"{self.name}/predecessor")
+        self.assertEqual(waiter.receive(), "gave-up")
+
     def test_a_waiter_that_gave_up_unanswered_blocks_nobody(self) -> None:
         for direction in ("requests", "responses"):
             client, proxy = self.behind_proxy()
@@ -202,7 +299,7 @@ class Scenarios(unittest.TestCase):
         token = int(holder("lock", self.name))
         proxy.requests.clear()
         self.assertLess(token, int(self.session()("lock", self.name)))
-        self.assertEqual([holder("alive"), holder("wait")], ["false", "ok"])
+        self.assertEqual([holder("alive"), holder("wait"), holder("lost")], ["false", "ok", "ok"])
         proxy.requests.set()
         self.assertEqual([holder("guarded-put", self.name), holder("alive")], ["false", "false"])
 
@@ -245,15 +342,49 @@ class Scenarios(unittest.TestCase):
                 self.assertEqual(client.connected, "ok")
                 self.assertEqual(client("version", self.name), expected)
 
+    def test_the_environments_proxy_is_a_fallback(self) -> None:
+        for sample, variables, is_reached in sample_proxies(self):
+            with self.subTest(sample):
+                answer = self.client(**variables)("version", self.name, timeout=60 if is_reached else SHORT_SECONDS)
+                self.assertEqual(answer, "0" if is_reached else "not-sent")
+
+    def test_renewed_certificate_files_are_read_again(self) -> None:
+        files = kubeconfig({"certificate-authority-data": None, "certificate-authority": "ca.crt"})
+        files["users"][0]["user"] = {"client-certificate": "user.crt", "client-key": "user.key"}
+        directories = [tempfile.mkdtemp(dir=".") for _ in range(2)]
+        end = time.time() + 20
+        clients = []
+        for directory in directories:
+            issue_certificate(directory, end)
+            shutil.copy("cluster/admin.crt", f"{directory}/ca.crt")
+            client = self.client(KUBECONFIG=save(files, directory=directory))
+            self.assertEqual(client("version", self.name), "untrusted")
+            shutil.copy("cluster/ca.crt", directory)
+            self.assertEqual(client("version", self.name), "0")
+            clients.append(client)
+
+        in_time, late = clients
+        issue_certificate(directories[0], end + ENDLESS_SECONDS)
+
+        def has_expired() -> bool:
+            self.assertEqual(in_time("version", self.name), "0")
+            return late("version", self.name) != "0"
+
+        wait_for("the expiry", has_expired)
+        issue_certificate(directories[1], end + ENDLESS_SECONDS)
+        self.assertEqual([client("version", self.name) for client in clients], ["0"] * 2)
+
     def test_unsupported_fields_are_refused_by_name(self) -> None:
         insecure = kubeconfig({"insecure-skip-tls-verify": True, "certificate-authority-data": None})
         self.assertIn("insecure-skip-tls-verify", self.client(KUBECONFIG=save(insecure)).connected)
-        self.assertIn("proxy-url", self.client(KUBECONFIG=save(kubeconfig({"proxy-url": "socks5://127.0.0.1:1080"}))).connected)
+        scheme = "ftp" if self.language == "rust" else "socks5"
+        self.assertIn("proxy-url", self.client(KUBECONFIG=save(kubeconfig({"proxy-url": f"{scheme}://127.0.0.1:1080"}))).connected)
 
 
 def install() -> None:
     packages.install()
     packages.check_python_builds()
+    packages.install_lowest_python()
 
 
 def test() -> None:
@@ -262,6 +393,6 @@ def test() -> None:
     os.environ.update(ETCDCTL_CERT="cluster/admin.crt", ETCDCTL_KEY="cluster/admin.key", ETCDCTL_ENDPOINTS=",".join(members("etcdUrl")))
     Path("flat.json").write_text(run("kubectl", "config", "view", "--raw", "--flatten", "--minify", "--output=json"))
     suite = unittest.defaultTestLoader.loadTestsFromTestCase(Commands)
-    for language in packages.LANGUAGES:
+    for language in [*packages.LANGUAGES, "lowest-python"]:
         suite.addTests(unittest.defaultTestLoader.loadTestsFromTestCase(type(language, (Scenarios,), {"language": language})))
     assert unittest.TextTestRunner().run(suite).wasSuccessful()

@@ -1,19 +1,22 @@
 //! The connection to one master, which records whether each request was sent.
 
+use std::io;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use api_http::{Address, Proxy, ProxyRules, Route, Stream};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
 use tonic::body::Body;
 use tonic::codegen::http;
-use tonic::transport::{self, Certificate, ClientTlsConfig, Endpoint, Identity};
-use tower::Service;
+use tonic::transport::{self, Endpoint};
+use tower::{BoxError, Service};
 
-use crate::proxy::HttpProxy;
-use crate::{Config, Error};
+use crate::Config;
+use crate::certificates::Certificates;
 
 /// A master that does not accept within this is passed over.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
@@ -26,48 +29,69 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct Connector {
     endpoint: Endpoint,
-    proxy: Option<HttpProxy>,
+    server: Address,
+    /// `None` without TLS.
+    server_name: Option<String>,
+    pub(crate) certificates: Certificates,
+    proxy: Option<Proxy>,
+    uses_environment_proxy: bool,
 }
 
 impl Connector {
-    pub(crate) fn new(master: &str, config: &Config) -> Result<Self, Error> {
-        let setup = |error: transport::Error| {
-            let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}")).unwrap_or_default();
-            Error::Setup(format!("{master}: {error}{cause}"))
-        };
-        let scheme = if config.options.tls.is_some() { "https" } else { "http" };
-        let mut endpoint = Endpoint::from_shared(format!("{scheme}://{master}"))
-            .map_err(setup)?
+    pub(crate) fn new(master: &str, config: &Config) -> Result<Arc<Self>, BoxError> {
+        let is_tls = config.options.tls.is_some();
+        let (scheme, default_port) = if is_tls { ("https", 443) } else { ("http", 80) };
+        let origin: http::Uri = format!("{scheme}://{master}").parse()?;
+        let server = Address::new(origin.host().unwrap_or_default(), origin.port_u16().unwrap_or(default_port));
+        let server_name = is_tls.then(|| config.server_name.as_ref().unwrap_or(&server.host).clone());
+        if let Some(name) = &server_name {
+            ServerName::try_from(name.as_str())?;
+        }
+
+        // The route makes the TLS handshake, so tonic must not.
+        let endpoint = Endpoint::from_shared(format!("http://{master}"))?
+            .origin(origin)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(1 << 20)
             .initial_connection_window_size(8 << 20);
 
-        if let Some(pem) = &config.options.tls {
-            let mut tls =
-                ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&pem.ca_pem)).timeout(HANDSHAKE_LIMIT);
-            if !pem.cert_pem.is_empty() || !pem.key_pem.is_empty() {
-                tls = tls.identity(Identity::from_pem(&pem.cert_pem, &pem.key_pem));
-            }
-            if let Some(name) = &config.server_name {
-                tls = tls.domain_name(name);
-            }
-            endpoint = endpoint.tls_config(tls).map_err(setup)?;
-        }
-        let proxy = config.proxy_url.as_deref().map(HttpProxy::parse).transpose()?;
-        Ok(Self { endpoint, proxy })
+        let proxy = config.proxy_url.as_deref().map(str::parse::<Proxy>).transpose();
+        Ok(Arc::new(Self {
+            endpoint,
+            server,
+            server_name,
+            certificates: Certificates::new(config.options.tls.clone().unwrap_or_default(), config.files.clone())?,
+            proxy: proxy.map_err(|error| format!("proxy-url: {error}"))?.map(Proxy::tunneling),
+            uses_environment_proxy: config.uses_environment_proxy,
+        }))
     }
 
-    /// A channel that connects when it is first used.
-    pub(crate) fn connect(&self) -> Channel {
-        let Some(proxy) = self.proxy.clone() else {
-            return Channel(self.endpoint.clone().connect_timeout(CONNECT_LIMIT).connect_lazy());
-        };
-        Channel(self.endpoint.connect_with_connector_lazy(tower::service_fn(move |master| {
-            let tunnel = tokio::time::timeout(HANDSHAKE_LIMIT, proxy.clone().tunnel(master));
-            async move { tunnel.await?.map(TokioIo::new) }
-        })))
+    /// A channel that connects when it is first used, and again after its connection has ended.
+    pub(crate) fn connect(self: &Arc<Self>) -> Channel {
+        let connector = self.clone();
+        Channel(self.endpoint.connect_with_connector_lazy(tower::service_fn(move |_| dial(connector.route()))))
+    }
+
+    fn route(&self) -> Route {
+        let config = self.certificates.current();
+        let mut route = Route::direct(self.server.clone(), None);
+        route.tls = self.server_name.clone().map(|server_name| api_http::Tls { config: config.clone(), server_name });
+        match &self.proxy {
+            Some(proxy) => route.through(proxy.clone(), &config),
+            None if self.uses_environment_proxy => route.or_through(&ProxyRules::from_environment()),
+            None => route,
+        }
+    }
+}
+
+async fn dial(route: Route) -> io::Result<TokioIo<Box<dyn Stream>>> {
+    let limit = if route.proxy.is_some() { HANDSHAKE_LIMIT } else { CONNECT_LIMIT };
+    match route.connect_over(Box::pin(route.first_hop().dial(limit)), HANDSHAKE_LIMIT).await {
+        Ok(stream) => Ok(TokioIo::new(stream)),
+        Err(api_http::Error::Tls(error)) => Err(error),
+        Err(error) => Err(io::Error::other(error)),
     }
 }
 

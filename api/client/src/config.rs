@@ -7,6 +7,7 @@ use api_json::Value;
 use api_kubeconfig::{Content, Kubeconfig, endpoint};
 use granit_parser::{Event, Parser, ScalarStyle};
 
+use crate::certificates::PemFiles;
 use crate::masters::Token;
 use crate::{Client, Error, Options, Tls};
 
@@ -24,13 +25,23 @@ pub struct Config {
     pub token: Option<Token>,
     /// The name in the masters' certificates, if that is not their host.
     pub server_name: Option<String>,
-    /// An `http://` proxy to connect through.
+    /// An `http://`, `https://` or `socks5://` proxy to connect through.
     pub proxy_url: Option<String>,
+    /// Without that, whether `HTTPS_PROXY` is tried for a master that is not reached directly. True by default.
+    pub uses_environment_proxy: bool,
+    pub(crate) files: PemFiles,
 }
 
 impl From<Options> for Config {
     fn from(options: Options) -> Self {
-        Self { options, token: None, server_name: None, proxy_url: None }
+        Self {
+            options,
+            token: None,
+            server_name: None,
+            proxy_url: None,
+            uses_environment_proxy: true,
+            files: PemFiles::default(),
+        }
     }
 }
 
@@ -61,8 +72,11 @@ impl Config {
     /// # Errors
     /// [`Error::Setup`] when the CA cannot be read.
     pub fn from_service_account(directory: &Path, master: &str) -> Result<Self, Error> {
-        let tls = Tls { ca_pem: read(&directory.join("ca.crt"))?, cert_pem: String::new(), key_pem: String::new() };
-        Ok(Self::new(master, tls, Some(Token::File(directory.join("token")))))
+        let ca = directory.join("ca.crt");
+        let tls = Tls { ca_pem: read(&ca)?, ..Tls::default() };
+        let mut files = PemFiles::default();
+        files.insert(&tls.ca_pem, &ca);
+        Ok(Self { files, ..Self::new(master, tls, Some(Token::File(directory.join("token")))) })
     }
 
     /// From the current context of a kubeconfig, whose user has a certificate or a token.
@@ -94,9 +108,20 @@ impl Config {
             cert_pem: optional(&user.client_certificate).map_err(invalid)?,
             key_pem: optional(&user.client_key).map_err(invalid)?,
         };
+        let mut files = PemFiles::default();
+        for (pem, content) in [
+            (&tls.ca_pem, &cluster.certificate_authority),
+            (&tls.cert_pem, &user.client_certificate),
+            (&tls.key_pem, &user.client_key),
+        ] {
+            if let Some(path) = content.path() {
+                files.insert(pem, &path);
+            }
+        }
+
         let token = user.token_file.map(Token::File).or(user.token.map(Token::Text));
         let direct = Self::new(&endpoint(&cluster.server).map_err(invalid)?, tls, token);
-        Ok(Self { server_name: cluster.tls_server_name, proxy_url: cluster.proxy_url, ..direct })
+        Ok(Self { server_name: cluster.tls_server_name, proxy_url: cluster.proxy_url, files, ..direct })
     }
 
     fn new(master: &str, tls: Tls, token: Option<Token>) -> Self {

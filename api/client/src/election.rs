@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use api_proto::v1;
 use bytes::Bytes;
 
-use crate::error::is_transient;
+use crate::error::is_outage;
 use crate::masters::PAUSE_MAX;
 use crate::{Client, Error, Freshness, Watch};
 
@@ -87,13 +87,5 @@ impl LeaderWatch {
             };
         }
         Ok(())
-    }
-}
-
-fn is_outage(error: &Error) -> bool {
-    match error {
-        Error::Unreachable(_) | Error::TimedOut(_) => true,
-        Error::Refused(status) => is_transient(status) || status.code() == tonic::Code::DeadlineExceeded,
-        _ => false,
     }
 }

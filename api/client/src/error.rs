@@ -93,6 +93,15 @@ pub(crate) fn is_transient(status: &Status) -> bool {
     }
 }
 
+/// Whether a read failed only because no master serves at the moment.
+pub(crate) fn is_outage(error: &Error) -> bool {
+    match error {
+        Error::Unreachable(_) | Error::TimedOut(_) => true,
+        Error::Refused(status) => is_transient(status) || status.code() == Code::DeadlineExceeded,
+        _ => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

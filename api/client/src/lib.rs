@@ -18,8 +18,9 @@
 //! # }
 //! ```
 //!
-//! A [`Session`] holds locks and leads elections.
+//! [`Client::lock`] holds a lock, and [`Client::campaign`] leads an election. A [`Session`] holds several with one lease.
 
+mod certificates;
 mod channel;
 mod cluster;
 mod config;
@@ -28,10 +29,10 @@ mod error;
 mod freshness;
 mod list;
 mod lock;
+mod lock_queue;
 mod maintenance;
 mod masters;
 mod objects;
-mod proxy;
 mod session;
 mod store;
 mod store_service;

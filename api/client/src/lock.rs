@@ -1,21 +1,26 @@
 //! Locks and campaigns. Each candidate puts a key below the name, and the oldest key holds the lock.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use api_proto::v1;
 use bytes::Bytes;
+use tokio::sync::watch;
 use tonic::Code;
 
 use crate::masters::{PAUSE_MAX, random_id};
 use crate::session::SessionState;
-use crate::{Error, Session};
+use crate::{Client, Error, Session, lock_queue, store_service};
 
-/// A held lock, or the leadership of an election. It lasts until it is released or dropped, or its session ends.
+/// A held lock, or the leadership of an election. It lasts until it is released, dropped or [lost](Lock::lost).
 #[derive(Debug)]
 #[must_use = "dropping a lock releases it"]
 pub struct Lock {
     candidate: Candidate,
     token: u64,
+    /// The session that was started for this lock, and ends with it.
+    own_session: Option<Session>,
+    /// Closed by the task that watches the key. A watch takes one of the connection's streams, so it starts on demand.
+    held: OnceLock<watch::Receiver<()>>,
 }
 
 /// A key in a lock's queue.
@@ -23,6 +28,9 @@ pub struct Lock {
 struct Candidate {
     session: Arc<SessionState>,
     put: v1::PutOp,
+    prefix: Bytes,
+    /// The conditions of the put.
+    compares: Vec<v1::Compare>,
     request_id: String,
     key_state: KeyState,
 }
@@ -35,54 +43,80 @@ enum KeyState {
     Absent,
 }
 
-impl Session {
-    /// Waits for a lock. Drop the future to give up. Locks are not reentrant.
+impl Client {
+    /// Waits for a lock, which keeps a session of its own alive. Drop the future to give up. Locks are not reentrant.
     ///
     /// ```no_run
     /// # async fn example(client: api_client::Client) -> Result<(), api_client::Error> {
     /// # async fn write_report(_token: u64) {}
-    /// let session = client.session(10).await?;
-    /// let lock = session.lock("/locks/report").await?;
+    /// let lock = client.lock("/locks/report", 10).await?;
     /// tokio::select! {
     ///     () = write_report(lock.token()) => lock.release().await,
-    ///     () = session.ended() => Err(api_client::Error::SessionEnded),
+    ///     () = lock.lost() => Err(api_client::Error::LockLost),
     /// }
     /// # }
     /// ```
     ///
     /// # Errors
     /// [`Error::SessionEnded`], [`Error::LockLost`], or a write's. The lock is then not held.
+    pub async fn lock(&self, name: &str, ttl_seconds: i64) -> Result<Lock, Error> {
+        self.campaign(name, Bytes::new(), ttl_seconds).await
+    }
+
+    /// As [`Client::lock`], but returns `None` at once if the lock is held.
+    ///
+    /// # Errors
+    /// As [`Client::lock`].
+    pub async fn try_lock(&self, name: &str, ttl_seconds: i64) -> Result<Option<Lock>, Error> {
+        Lock::owning(self.session(ttl_seconds).await?, name, Bytes::new()).try_acquire().await
+    }
+
+    /// As [`Client::lock`], to lead an election. Others see the value by [`Client::observe`]. Release the result to resign.
+    ///
+    /// # Errors
+    /// As [`Client::lock`].
+    pub async fn campaign(&self, name: &str, value: impl Into<Bytes>, ttl_seconds: i64) -> Result<Lock, Error> {
+        Lock::owning(self.session(ttl_seconds).await?, name, value.into()).acquire().await
+    }
+}
+
+impl Session {
+    /// As [`Client::lock`], in this session. Keep the session: the lock is lost when that is dropped.
+    ///
+    /// # Errors
+    /// As [`Client::lock`].
     pub async fn lock(&self, name: &str) -> Result<Lock, Error> {
         self.campaign(name, Bytes::new()).await
     }
 
-    /// Waits to lead an election. Others see the value by [`crate::Client::observe`]. Release the result to resign.
+    /// As [`Client::try_lock`], in this session.
     ///
     /// # Errors
-    /// As [`Session::lock`].
+    /// As [`Client::lock`].
+    pub async fn try_lock(&self, name: &str) -> Result<Option<Lock>, Error> {
+        Lock::new(self, name, Bytes::new()).try_acquire().await
+    }
+
+    /// As [`Client::campaign`], in this session.
+    ///
+    /// # Errors
+    /// As [`Client::lock`].
     pub async fn campaign(&self, name: &str, value: impl Into<Bytes>) -> Result<Lock, Error> {
-        let request_id = random_id();
-        let key = format!("{name}/{:x}-{request_id}", self.lease()).into();
-        let put = v1::PutOp { key, value: value.into(), lease: self.lease() };
-        let candidate = Candidate { session: self.state.clone(), put, request_id, key_state: KeyState::Unknown };
-        // The lock exists from here on, so that dropping this future removes the key.
-        let mut lock = Lock { candidate, token: 0 };
-        lock.token = self.state.while_alive(Box::pin(lock.candidate.acquire(name))).await??;
-        Ok(lock)
+        Lock::new(self, name, value.into()).acquire().await
     }
 }
 
 impl Candidate {
-    async fn enqueue(&self) -> Result<u64, Error> {
+    async fn send_put(&self) -> Result<v1::TxnResponse, Error> {
         let then = vec![v1::Op { op: Some(v1::op::Op::Put(self.put.clone())) }];
-        let client = self.session.client.with_request_id(&self.request_id)?;
-        Ok(client.txn(v1::TxnRequest { then, ..Default::default() }).await?.revision)
+        let client = self.session.client.with_own_request_id(&self.request_id);
+        client.txn(v1::TxnRequest { compares: self.compares.clone(), then, ..Default::default() }).await
     }
 
     async fn dequeue(&mut self) -> Result<(), Error> {
         if self.key_state == KeyState::Unknown {
             // The put could arrive after the deletion. Once its id has an outcome, it cannot be applied again.
-            self.enqueue().await?;
+            self.send_put().await?;
             self.key_state = KeyState::Present;
         }
         self.session.client.delete(self.put.key.clone()).await?;
@@ -90,33 +124,90 @@ impl Candidate {
         Ok(())
     }
 
-    /// Returns the fencing token.
-    async fn acquire(&mut self, name: &str) -> Result<u64, Error> {
-        let revision = match self.enqueue().await {
-            Ok(revision) => revision,
-            Err(Error::OutcomeUnknown(cause)) => return Err(Error::TimedOut(cause)),
+    /// Returns the key's revision, or `None` if a condition failed.
+    async fn enqueue(&mut self) -> Result<Option<u64>, Error> {
+        let outcome = self.session.while_alive(Box::pin(self.send_put())).await?;
+        match outcome {
+            Ok(response) => {
+                self.key_state = if response.succeeded { KeyState::Present } else { KeyState::Absent };
+                Ok(response.succeeded.then_some(response.revision))
+            }
+            Err(Error::OutcomeUnknown(cause)) => Err(Error::TimedOut(cause)),
+            Err(error) if error.code() == Some(Code::NotFound) => {
+                self.session.end();
+                Err(Error::SessionEnded)
+            }
             Err(error) => {
                 self.key_state = KeyState::Absent;
-                if error.code() == Some(Code::NotFound) {
-                    self.session.end();
-                }
-                return Err(error);
-            }
-        };
-        self.key_state = KeyState::Present;
-
-        let mut leaders = self.session.client.observe(name);
-        loop {
-            match leaders.next().await? {
-                Some(leader) if leader.key == self.put.key => return Ok(leader.create_revision),
-                Some(leader) if leader.create_revision < revision => {}
-                _ => return Err(Error::LockLost),
+                Err(error)
             }
         }
     }
 }
 
 impl Lock {
+    /// The lock exists before it is held, so that dropping the future that waits for it removes the key.
+    fn new(session: &Session, name: &str, value: Bytes) -> Self {
+        let request_id = random_id();
+        let key = format!("{name}/{:x}-{request_id}", session.lease()).into();
+        let candidate = Candidate {
+            session: session.state.clone(),
+            put: v1::PutOp { key, value, lease: session.lease() },
+            prefix: format!("{name}/").into(),
+            compares: Vec::new(),
+            request_id,
+            key_state: KeyState::Unknown,
+        };
+        Self { candidate, token: 0, own_session: None, held: OnceLock::new() }
+    }
+
+    fn owning(session: Session, name: &str, value: Bytes) -> Self {
+        let mut lock = Self::new(&session, name, value);
+        lock.own_session = Some(session);
+        lock
+    }
+
+    async fn acquire(mut self) -> Result<Self, Error> {
+        self.candidate.enqueue().await?;
+        let Candidate { session, prefix, put, .. } = &self.candidate;
+        self.token =
+            session.while_alive(Box::pin(lock_queue::until_first(&session.client, prefix, &put.key))).await??;
+        Ok(self)
+    }
+
+    /// Puts the key only into an empty queue, so that a failed try is in nobody's way.
+    async fn try_acquire(mut self) -> Result<Option<Self>, Error> {
+        self.candidate.compares = vec![v1::Compare {
+            keys: Some(store_service::prefix(self.candidate.prefix.clone())),
+            relation: v1::compare::Relation::Equal.into(),
+            operand: Some(v1::compare::Operand::Version(0)),
+        }];
+        let Some(revision) = self.candidate.enqueue().await? else { return Ok(None) };
+        self.token = revision;
+        Ok(Some(self))
+    }
+
+    /// Waits until the lock is lost: its session has ended or was dropped, or its key was deleted. A disconnection alone
+    /// is not that. The key is watched from the first call on, and dropping the future loses nothing.
+    pub async fn lost(&self) {
+        let mut held = self.held.get_or_init(|| self.watch_key()).clone();
+        let _ = self.candidate.session.while_alive(held.changed()).await;
+    }
+
+    fn watch_key(&self) -> watch::Receiver<()> {
+        let (sender, held) = watch::channel(());
+        let session = self.candidate.session.clone();
+        let key = self.candidate.put.key.clone();
+        let token = self.token;
+        self.candidate.session.runtime.spawn(async move {
+            tokio::select! {
+                _ = session.while_alive(Box::pin(lock_queue::until_deleted(&session.client, &key, token))) => {}
+                () = sender.closed() => {}
+            }
+        });
+        held
+    }
+
     /// The fencing token: each later holder has a greater one.
     pub fn token(&self) -> u64 {
         self.token
@@ -144,11 +235,15 @@ impl Lock {
 impl Drop for Lock {
     /// A forgotten key would block its lock for as long as the session lives.
     fn drop(&mut self) {
-        if self.candidate.key_state == KeyState::Absent {
+        let own_session = self.own_session.take();
+        if self.candidate.key_state == KeyState::Absent && own_session.is_none() {
             return;
         }
         let mut candidate = self.candidate.clone();
         self.candidate.session.runtime.spawn(async move {
+            if let Some(session) = own_session {
+                return session.close().await;
+            }
             while candidate.session.is_alive() && candidate.dequeue().await.is_err() {
                 tokio::time::sleep(PAUSE_MAX).await;
             }

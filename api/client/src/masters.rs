@@ -42,7 +42,7 @@ pub struct Options {
 }
 
 /// Certificates, PEM.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Tls {
     /// The cluster's authority.
     pub ca_pem: String,
@@ -79,12 +79,14 @@ pub(crate) struct Masters {
     /// Of the first attempt. It doubles when all masters were silent, so that slow calls end too.
     attempt_limit: Duration,
     request_id: Option<AsciiMetadataValue>,
+    /// Whether an earlier call may have had that id.
+    may_be_resend: bool,
     token: Option<Token>,
 }
 
 #[derive(Debug)]
 struct MasterChannel {
-    connector: Connector,
+    connector: Arc<Connector>,
     /// Replaced when it is silent, so that a load balancer can choose another master.
     channel: watch::Sender<Channel>,
 }
@@ -115,7 +117,8 @@ impl Client {
         }
         let mut channels = Vec::new();
         for master in &config.options.masters {
-            let connector = Connector::new(master, config)?;
+            let connector =
+                Connector::new(master, config).map_err(|error| Error::Setup(format!("{master}: {error}")))?;
             channels.push(MasterChannel { channel: watch::Sender::new(connector.connect()), connector });
         }
         let masters = Masters {
@@ -126,6 +129,7 @@ impl Client {
             is_callers_timeout: false,
             attempt_limit: Duration::MAX,
             request_id: None,
+            may_be_resend: false,
             token: config.token.clone(),
         };
         Ok(Self { masters: Arc::new(masters) })
@@ -139,7 +143,8 @@ impl Client {
     }
 
     /// A client on the same connections for one write, which has this id; a random one if it is empty. After
-    /// [`Error::OutcomeUnknown`], or after dropping the write's future, send it again to learn the outcome.
+    /// [`Error::OutcomeUnknown`], or after dropping the write's future, send it again to learn the outcome. A write
+    /// with the caller's id that gets no master's decision has an unknown outcome, even if this call sent nothing.
     ///
     /// # Errors
     /// [`Error::Setup`] unless the id is printable ASCII.
@@ -148,7 +153,15 @@ impl Client {
             return Err(Error::Setup("a request id must be printable ASCII".to_owned()));
         }
         let request_id = if id.is_empty() { None } else { id.parse().ok() };
-        Ok(Self { masters: Arc::new(Masters { request_id, ..Masters::clone(&self.masters) }) })
+        Ok(Self {
+            masters: Arc::new(Masters { request_id, may_be_resend: !id.is_empty(), ..Masters::clone(&self.masters) }),
+        })
+    }
+
+    /// As [`Client::with_request_id`], with an id from [`random_id`].
+    pub(crate) fn with_own_request_id(&self, id: &str) -> Self {
+        let request_id = id.parse().ok();
+        Self { masters: Arc::new(Masters { request_id, may_be_resend: false, ..Masters::clone(&self.masters) }) }
     }
 }
 
@@ -193,6 +206,17 @@ impl Masters {
         let _ = self.current.compare_exchange(number, number + 1, Ordering::Relaxed, Ordering::Relaxed);
     }
 
+    /// Replaces a connection whose certificate may have expired, so that the files are read again. Returns whether it did.
+    pub(crate) fn renew_identity(&self, number: usize, status: &Status) -> bool {
+        let master = self.master(number);
+        let may_be_renewed =
+            status.code() == Code::Unauthenticated && self.token.is_none() && master.connector.certificates.has_files();
+        if may_be_renewed {
+            master.channel.send_replace(master.connector.connect());
+        }
+        may_be_renewed
+    }
+
     pub(crate) fn until(&self) -> Instant {
         Instant::now() + self.timeout
     }
@@ -228,12 +252,18 @@ impl Masters {
         M: Clone,
         F: Future<Output = Result<Response<T>, Status>>,
     {
+        let may_be_resend = self.may_be_resend && retry == RetryPolicy::WithId;
+        let undecided = |error: Error| match error {
+            Error::OutcomeUnknown(_) => error,
+            _ if may_be_resend => Error::OutcomeUnknown(error.to_string()),
+            _ => error,
+        };
         if self.timeout.is_zero() {
-            return Err(self.timeout_error("the timeout passed before the call".to_owned()));
+            return Err(undecided(self.timeout_error("the timeout passed before the call".to_owned())));
         }
         let until = self.until();
         let mut backoff = Backoff::of(self);
-        let template = self.request(())?;
+        let template = self.request(()).map_err(|status| undecided(status.into()))?;
         let id = self.request_id.clone().unwrap_or_else(|| random_id().parse().expect("digits are ASCII"));
         let mut limit = self.attempt_limit;
         let mut attempts = Attempts::default();
@@ -268,6 +298,10 @@ impl Masters {
                     status
                 }
             };
+            attempts.has_just_renewed = !attempts.has_just_renewed && self.renew_identity(number, &status);
+            if attempts.has_just_renewed {
+                continue;
+            }
             if status.source_is_transport() && delivery.withdraw() {
                 status.metadata_mut().insert("trireme-applied", AsciiMetadataValue::from_static("no"));
             } else {
@@ -289,11 +323,11 @@ impl Masters {
 
             let status = repeatable(retry, status)?;
             if !attempts.may_be_applied {
-                backoff.check_trust(&status)?;
+                backoff.check_trust(&status).map_err(undecided)?;
             }
             let pause = backoff.next();
             if Instant::now() + pause >= until {
-                return Err(attempts.error(status, self));
+                return Err(undecided(attempts.error(status, self)));
             }
             tokio::time::sleep(pause).await;
         }
@@ -306,6 +340,7 @@ struct Attempts {
     timeouts: usize,
     was_sent: bool,
     may_be_applied: bool,
+    has_just_renewed: bool,
 }
 
 impl Attempts {
@@ -498,6 +533,7 @@ mod tests {
         let client = Config { proxy_url: Some(format!("http://{address}")), ..options.into() }.connect().unwrap();
         assert!(matches!(client.put("a", "").await, Err(Error::Unreachable(_))));
         assert!(matches!(client.with_timeout(Duration::ZERO).put("a", "").await, Err(Error::TimedOut(_))));
+        assert!(matches!(client.with_request_id("mine").unwrap().put("a", "").await, Err(Error::OutcomeUnknown(_))));
         assert!(matches!(client.with_request_id("é"), Err(Error::Setup(_))));
     }
 

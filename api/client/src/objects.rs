@@ -143,6 +143,7 @@ impl ObjectWatch {
     /// `OUT_OF_RANGE` when the watch has fallen too far behind; what the API refuses. Masters that are away are waited for.
     pub async fn next(&mut self) -> Result<v1::ObjectEvent, Error> {
         let mut backoff = Backoff::of(&self.masters);
+        let mut has_just_renewed = false;
         loop {
             if self.request.resource_version != "0"
                 && let Some(event) = self.held.pop_front()
@@ -150,13 +151,16 @@ impl ObjectWatch {
                 return Ok(event);
             }
             match self.receive().await {
-                Ok(()) => {}
+                Ok(()) => has_just_renewed = false,
                 Err(status) if is_transient(&status) || status.code() == Code::DeadlineExceeded => {
                     self.stream = None;
                     self.held.clear();
                     self.masters.fail_over(self.master);
                     backoff.check_trust(&status)?;
                     tokio::time::sleep(backoff.next()).await;
+                }
+                Err(status) if !has_just_renewed && self.masters.renew_identity(self.master, &status) => {
+                    has_just_renewed = true
                 }
                 Err(status) => return Err(status.into()),
             }

@@ -15,7 +15,7 @@ use crate::{Client, Error};
 const RENEWALS_PER_TTL: u32 = 3;
 
 /// A lease that a task renews. It ends one TTL after its last acknowledged renewal was sent, which is before the lease can
-/// expire. Dropping it ends it too; its lease then expires.
+/// expire. Dropping it ends it too: its locks are lost, and its lease then expires.
 #[derive(Debug)]
 pub struct Session {
     pub(crate) state: Arc<SessionState>,

@@ -71,10 +71,14 @@ impl Watch {
     /// away are waited for.
     pub async fn next(&mut self) -> Result<Vec<v1::Event>, Error> {
         let mut backoff = Backoff::of(&self.masters);
+        let mut has_just_renewed = false;
         loop {
             let status = match &mut self.stream {
-                None => match self.open().await {
-                    Ok(()) => continue,
+                None => match self.open(!has_just_renewed).await {
+                    Ok(()) => {
+                        has_just_renewed = self.stream.is_none();
+                        continue;
+                    }
                     Err(status) => status,
                 },
                 Some((number, stream)) => {
@@ -96,7 +100,8 @@ impl Watch {
         }
     }
 
-    async fn open(&mut self) -> Result<(), tonic::Status> {
+    /// Opens the stream, or else replaces a connection whose certificate was refused.
+    async fn open(&mut self, may_renew: bool) -> Result<(), tonic::Status> {
         let (number, channel) = self.masters.channel();
         let request = v1::WatchRequest {
             keys: Some(self.keys.clone()),
@@ -109,6 +114,7 @@ impl Watch {
                 self.stream = Some((number, response.into_inner()));
                 Ok(())
             }
+            Err(status) if may_renew && self.masters.renew_identity(number, &status) => Ok(()),
             Err(status) => {
                 self.masters.fail_over(number);
                 Err(status)

@@ -31,6 +31,9 @@ pub enum Error {
     /// The proxy did not provide a connection.
     #[error("proxyconnect: {0}")]
     Proxy(ProxyError),
+    /// The direct connection failed, and then the one through the fallback proxy.
+    #[error("{0}; through the proxy: {1}")]
+    BothRoutes(Box<Error>, Box<Error>),
     /// The connection broke, or the response is not HTTP.
     #[error(transparent)]
     Http(#[from] hyper::Error),

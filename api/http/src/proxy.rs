@@ -35,6 +35,7 @@ pub struct Proxy {
     pub(crate) address: Address,
     /// User and password.
     login: Option<(String, String)>,
+    always_tunnels: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +60,7 @@ impl FromStr for Proxy {
         let (scheme, default_port) = match url.scheme() {
             "http" => (Scheme::Http, 80),
             "https" => (Scheme::Https, 443),
-            "socks5" => (Scheme::Socks5, 1080),
+            "socks5" | "socks5h" => (Scheme::Socks5, 1080),
             other => return Err(ProxyError::Scheme(other.to_owned())),
         };
         let host = url.host_str().ok_or(ProxyError::Url(ParseError::EmptyHost))?;
@@ -68,11 +69,22 @@ impl FromStr for Proxy {
             ("", None) => None,
             (user, password) => Some((decoded(user), decoded(password.unwrap_or_default()))),
         };
-        Ok(Self { scheme, address: Address::new(host, url.port().unwrap_or(default_port)), login })
+        Ok(Self {
+            scheme,
+            address: Address::new(host, url.port().unwrap_or(default_port)),
+            login,
+            always_tunnels: false,
+        })
     }
 }
 
 impl Proxy {
+    /// The same proxy, with a tunnel also to a server without TLS. Proxies do not forward HTTP/2.
+    #[must_use]
+    pub fn tunneling(self) -> Self {
+        Self { always_tunnels: true, ..self }
+    }
+
     /// Prepares a request to a server without TLS. An HTTP proxy forwards it without a tunnel, and so needs the whole URL and the login.
     pub fn forward<B>(&self, authority: &str, request: &mut Request<B>) -> http::Result<()> {
         if self.scheme != Scheme::Socks5 {
@@ -92,7 +104,7 @@ impl Proxy {
     pub(crate) async fn handshake(&self, stream: &mut dyn Stream, peer: &Address, is_tls: bool) -> Result<()> {
         match self.scheme {
             Scheme::Socks5 => socks(stream, self, peer).await,
-            _ if is_tls => connect(stream, self, peer).await,
+            _ if is_tls || self.always_tunnels => connect(stream, self, peer).await,
             _ => Ok(()),
         }
     }
@@ -199,7 +211,7 @@ mod tests {
         let sent = b"\x05\x02\x00\x02\x01\x01u\x01p\x05\x01\x00\x03\x06a.test\x01\xbb";
         let found = exchange("socks5", b"\x05\x02\x01\x00\x05\x00\x00\x01\x00\x00\x00\x00\x00\x00peer").await.unwrap();
         assert_eq!(found, (sent.to_vec(), b"peer".to_vec()));
-        let refused = exchange("socks5", b"\x05\x02\x01\x01").await.unwrap_err();
+        let refused = exchange("socks5h", b"\x05\x02\x01\x01").await.unwrap_err();
         assert_eq!(refused.to_string(), "the proxy refused the login");
     }
 }

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use crate::error::Error;
 
 /// How long one address is tried alone: the delay that RFC 8305 recommends.
-const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+pub(crate) const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Connects to the first address that answers (Happy Eyeballs). One that drops packets delays the next only briefly.
 ///
@@ -55,9 +55,10 @@ impl Address {
         Self { host: host.trim_matches(['[', ']']).to_owned(), port }
     }
 
-    pub(crate) async fn dial(&self) -> io::Result<Box<dyn Stream>> {
+    /// Opens a TCP connection. The limit begins once the name is resolved.
+    pub async fn dial(&self, limit: Duration) -> io::Result<Box<dyn Stream>> {
         let addresses = tokio::net::lookup_host((self.host.as_str(), self.port)).await?.collect();
-        let socket = connect_any(addresses).await?;
+        let socket = tokio::time::timeout(limit, connect_any(addresses)).await??;
         socket.set_nodelay(true)?;
         Ok(Box::new(socket))
     }

@@ -1,8 +1,8 @@
-//! The routing of connections to masters: a kubeconfig's `tls-server-name` and `proxy-url`.
+//! The routing of connections to masters: a kubeconfig's `tls-server-name` and `proxy-url`, and `HTTPS_PROXY`.
 
 use std::sync::Arc;
 
-use api_http::{Address, Route, Tls};
+use api_http::{Address, ProxyRules, Route, Tls};
 use rustls::ClientConfig;
 
 use crate::error::Error;
@@ -14,24 +14,31 @@ pub struct Routing {
     pub server_name: Option<String>,
     /// An `http://`, `https://` or `socks5://` proxy to connect through.
     pub proxy_url: Option<String>,
+    /// Whether `HTTPS_PROXY` is tried for a master that is not reached directly. Masters and agents never do.
+    pub uses_environment_proxy: bool,
 }
 
 impl Routing {
+    /// The routing of a user's command without a kubeconfig.
+    pub fn for_command() -> Self {
+        Self { uses_environment_proxy: true, ..Self::default() }
+    }
+
     /// The route to the master at `host:port`.
     ///
     /// # Errors
     /// When the address or the proxy's URL is invalid.
     pub fn route(&self, endpoint: &str, config: Arc<ClientConfig>) -> Result<Route, Error> {
         let server = endpoint.parse::<Address>().map_err(|error| Error::Malformed(error.to_string()))?;
-        let proxy = self.proxy_url.as_deref().map(str::parse).transpose();
-        let proxy = proxy.map_err(|error| Error::Malformed(format!("proxy-url: {error}")))?.map(|proxy| {
-            // As in kubectl, the cluster's CA bundle also verifies the proxy. CONNECT is sent in HTTP/1.1.
-            let mut config = ClientConfig::clone(&config);
-            config.alpn_protocols.clear();
-            (proxy, Arc::new(config))
-        });
-
         let server_name = self.server_name.as_ref().unwrap_or(&server.host).clone();
-        Ok(Route { server, tls: Some(Tls { config, server_name }), proxy })
+        let mut route = Route::direct(server, None);
+        route.tls = Some(Tls { config: config.clone(), server_name });
+
+        let proxy = self.proxy_url.as_deref().map(str::parse).transpose();
+        Ok(match proxy.map_err(|error| Error::Malformed(format!("proxy-url: {error}")))? {
+            Some(proxy) => route.through(proxy, &config),
+            None if self.uses_environment_proxy => route.or_through(&ProxyRules::from_environment()),
+            None => route,
+        })
     }
 }

@@ -180,7 +180,15 @@ impl Content {
                 .map(Some)
                 .map_err(|reason| Error::Base64 { field: self.field, reason });
         }
-        self.file.as_ref().map(|name| read_file(&self.kubeconfig.with_file_name(name))).transpose()
+        self.path().map(|path| read_file(&path)).transpose()
+    }
+
+    /// The file, unless the content is embedded or absent.
+    pub fn path(&self) -> Option<PathBuf> {
+        if self.base64.is_some() {
+            return None;
+        }
+        self.file.as_ref().map(|name| self.kubeconfig.with_file_name(name))
     }
 
     /// Whether the field is set.

@@ -66,6 +66,19 @@ func (d *driver) run(ctx context.Context, command, name, argument string) (resul
 		}
 		d.lock = lock
 		return lock.Token(), nil
+	case "try-lock":
+		lock, err := d.session.TryLock(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		d.lock = lock
+		return lock.Token(), nil
+	case "lost":
+		select {
+		case <-d.lock.Context().Done():
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
 	case "guarded-put":
 		put := &pb.Op_Put{Put: &pb.PutOp{Key: []byte(name), Value: []byte(argument)}}
 		response, err := d.client.Txn(ctx, &pb.TxnRequest{Compares: []*pb.Compare{d.lock.Guard()}, Then: []*pb.Op{{Op: put}}})
@@ -84,10 +97,10 @@ func (d *driver) run(ctx context.Context, command, name, argument string) (resul
 }
 
 func describe(result any, err error) any {
-	switch _, isUnknown := errors.AsType[*client.OutcomeUnknownError](err); {
+	switch {
 	case err == nil:
 		return result
-	case isUnknown:
+	case errors.As(err, new(*client.OutcomeUnknownError)):
 		return "unknown"
 	case errors.Is(err, client.ErrUntrustedServer):
 		return "untrusted"
@@ -97,6 +110,8 @@ func describe(result any, err error) any {
 		return "gave-up"
 	case errors.Is(err, client.ErrSessionEnded):
 		return "session-ended"
+	case errors.Is(err, client.ErrLocked):
+		return "held"
 	case errors.Is(err, client.ErrLockLost):
 		return "lock-lost"
 	}

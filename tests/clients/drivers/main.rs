@@ -29,7 +29,13 @@ impl Driver {
             "connect" => self.client = Some(Config::from_environment()?.connect()?),
             "put" => return Ok(client().with_request_id(&argument)?.put(name, "").await?.to_string()),
             "version" => {
-                return Ok(client().get(name, Freshness::Linearizable).await?.0.unwrap_or_default().version.to_string());
+                return Ok(client()
+                    .get(name, Freshness::Linearizable)
+                    .await?
+                    .0
+                    .unwrap_or_default()
+                    .version
+                    .to_string());
             }
             "watch" => {
                 let mut watch =
@@ -54,6 +60,12 @@ impl Driver {
                 self.guard = lock.guard();
                 return Ok(self.lock.insert(lock).token().to_string());
             }
+            "try-lock" => {
+                let Some(lock) = within(timeout, session().try_lock(&name)).await?? else { return Ok("held".into()) };
+                self.guard = lock.guard();
+                return Ok(self.lock.insert(lock).token().to_string());
+            }
+            "lost" => within(timeout, self.lock.as_ref().unwrap().lost()).await?,
             "guarded-put" => {
                 let put = v1::op::Op::Put(v1::PutOp { key: name.into(), value: argument.into(), lease: 0 });
                 let then = vec![v1::Op { op: Some(put) }];

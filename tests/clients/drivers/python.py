@@ -1,4 +1,4 @@
-"""Runs the commands of tests/clients/driver.py with the Python library."""
+"""Runs the commands of tests/clients/driver.py with the Python library, also on the lowest Python that it supports."""
 # mypy: disable-error-code="import-not-found"
 
 import sys
@@ -18,41 +18,48 @@ ERRORS = {
 
 class Driver:
     def run(self, timeout: float, command: str, name: str, argument: str) -> object:
-        match command:
-            case "connect":
-                self.client = trireme.Client()
-            case "put":
-                return self.client.put(name, "", request_id=argument, timeout=timeout)
-            case "version":
-                entry = self.client.get(name, timeout=timeout)
-                return entry.version if entry else 0
-            case "watch":
-                events = self.client.watch_key(name, int(argument))
-                threading.Timer(timeout, events.close).start()
-                return next((event.entry.mod_revision for event in events), "gave-up")
-            case "session":
-                self.session = trireme.Session(self.client, int(name), timeout=timeout)
-                return self.session.lease
-            case "alive":
-                return self.session.is_alive()
-            case "wait":
-                return "ok" if self.session.wait(timeout) else "gave-up"
-            case "close":
-                self.session.close()
-            case "lock":
-                self.lock = self.session.campaign(name, argument, timeout=timeout)
-                self.guard = self.lock.guard()
-                return self.lock.token
-            case "guarded-put":
-                put = {"key": name.encode(), "value": argument.encode()}
-                return self.client.txn(compares=[self.guard], then=[{"put": put}], timeout=timeout).succeeded
-            case "release":
-                self.lock.release(timeout=timeout)
-            case "observe":
-                self.leaders = self.client.observe(name)
-            case "leader" | "next-leader":
-                entry = self.client.leader(name, timeout=timeout) if command == "leader" else next(self.leaders)
-                return entry.value.decode() if entry else "none"
+        if command == "connect":
+            self.client = trireme.Client()
+        elif command == "put":
+            return self.client.put(name, "", request_id=argument, timeout=timeout)
+        elif command == "version":
+            entry = self.client.get(name, timeout=timeout)
+            return entry.version if entry else 0
+        elif command == "watch":
+            events = self.client.watch_key(name, int(argument))
+            threading.Timer(timeout, events.close).start()
+            return next((event.entry.mod_revision for event in events), "gave-up")
+        elif command == "session":
+            self.session = trireme.Session(self.client, int(name), timeout=timeout)
+            return self.session.lease
+        elif command == "alive":
+            return self.session.is_alive()
+        elif command == "wait":
+            return "ok" if self.session.wait(timeout) else "gave-up"
+        elif command == "close":
+            self.session.close()
+        elif command == "lock":
+            self.lock = self.session.campaign(name, argument, timeout=timeout)
+            self.guard = self.lock.guard()
+            return self.lock.token
+        elif command == "try-lock":
+            if not (lock := self.session.try_lock(name, timeout=timeout)):
+                return "held"
+            self.lock = lock
+            self.guard = lock.guard()
+            return lock.token
+        elif command == "lost":
+            return "ok" if self.lock.wait(timeout) else "gave-up"
+        elif command == "guarded-put":
+            put = {"key": name.encode(), "value": argument.encode()}
+            return self.client.txn(compares=[self.guard], then=[{"put": put}], timeout=timeout).succeeded
+        elif command == "release":
+            self.lock.release(timeout=timeout)
+        elif command == "observe":
+            self.leaders = self.client.observe(name)
+        elif command in ("leader", "next-leader"):
+            entry = self.client.leader(name, timeout=timeout) if command == "leader" else next(self.leaders)
+            return entry.value.decode() if entry else "none"
         return "ok"
 
 

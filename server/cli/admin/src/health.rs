@@ -58,11 +58,18 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             let mut addresses = vec![server.clone()];
             // A name can stand for several masters, and their certificates may have only their IP addresses.
             if routing.proxy_url.is_none() {
-                let resolved = tokio::net::lookup_host(server).await.with_context(|| format!("resolving {server}"))?;
-                addresses.splice(..0, resolved.map(|address| address.to_string()));
+                match tokio::net::lookup_host(server).await {
+                    Ok(resolved) => addresses = resolved.map(|address| address.to_string()).chain(addresses).collect(),
+                    // The proxy may know the name.
+                    Err(_) if routing.uses_environment_proxy => {}
+                    Err(error) => return Err(error).with_context(|| format!("resolving {server}")),
+                }
                 addresses.dedup();
             }
             for address in addresses {
+                // NO_PROXY is matched against the name, not its addresses.
+                let uses_environment_proxy = routing.uses_environment_proxy && address == *server;
+                let routing = Routing { uses_environment_proxy, ..routing.clone() };
                 let mut probe = Probe::over(routing.route(&address, tls.clone())?);
                 if probe.get("/readyz", Duration::from_millis(args.timeout_ms)).await.is_some() {
                     say!("ready");
@@ -70,6 +77,6 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
                 }
             }
         }
-        bail!("{} is not ready, or its certificate is not trusted", servers.join(", "))
+        bail!("{} is not ready or not reachable, or its certificate is not trusted", servers.join(", "))
     })
 }

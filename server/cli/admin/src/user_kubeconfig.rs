@@ -73,7 +73,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             return Ok(());
         };
         // A proxy's URL may hold the administrator's password.
-        if access.routing != Routing::default() {
+        if access.routing != Routing::for_command() {
             eprintln!(
                 "note: your proxy-url and tls-server-name are not copied; `kubectl config set-cluster` sets them"
             );

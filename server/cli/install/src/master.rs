@@ -264,11 +264,10 @@ pub fn access(masters: Vec<String>) -> Result<api_kube::Options> {
 /// The same, for orders to the members.
 pub fn cluster_client(access: api_kube::Options) -> Result<api_client::Client> {
     let tls = api_client::Tls { ca_pem: access.ca_pem, cert_pem: access.cert_pem, key_pem: access.key_pem };
-    Ok(api_client::Client::new(&api_client::Options {
-        masters: access.endpoints,
-        tls: Some(tls),
-        deadline: CALL_LIMIT,
-    })?)
+    let options = api_client::Options { masters: access.endpoints, tls: Some(tls), deadline: CALL_LIMIT };
+    let mut config = api_client::Config::from(options);
+    config.uses_environment_proxy = false;
+    Ok(config.connect()?)
 }
 
 /// The checked content of `--registries`.

@@ -56,7 +56,7 @@ impl KubeconfigArgs {
     /// The context's proxy and server name. As in kubectl, `--server` drops the name and keeps the proxy.
     pub fn routing(&self, current: &KubeContext) -> Routing {
         let server_name = if self.servers.is_empty() { current.cluster.tls_server_name.clone() } else { None };
-        Routing { server_name, proxy_url: current.cluster.proxy_url.clone() }
+        Routing { server_name, proxy_url: current.cluster.proxy_url.clone(), ..Routing::for_command() }
     }
 
     /// The addresses of `--server`, or else that of the context.
@@ -103,6 +103,7 @@ pub fn grpc_client(access: api_kube::Options, deadline: Duration) -> Result<api_
         api_client::Config::from(api_client::Options { masters: access.endpoints, tls: Some(tls), deadline });
     config.server_name = access.routing.server_name;
     config.proxy_url = access.routing.proxy_url;
+    config.uses_environment_proxy = access.routing.uses_environment_proxy;
     Ok(config.connect()?)
 }
 

@@ -141,18 +141,7 @@ impl NodeCertificates {
             reloaded.send_replace(tls::api_server(&trireme_pki::read_file(&ca)?, &pair)?);
             Ok(())
         };
-        let (ca, stem, masters) = (self.ca.clone(), own.clone(), client.clone());
-        let reload_client = move || {
-            let (ca_pem, pair, client) = (trireme_pki::read_file(&ca)?, CertifiedKey::read(&stem)?, masters.clone());
-            // The two files were read whole and fit, or the client keeps what it has.
-            tls::api_server(&ca_pem, &pair)?;
-            tokio::spawn(async move {
-                if let Err(error) = client.renew(&ca_pem, &pair.cert_pem, &pair.key_pem).await {
-                    tracing::warn!(%error, "a node's new certificate cannot be used");
-                }
-            });
-            Ok(())
-        };
+        let reload_client = client_reloader(client.clone(), self.ca.clone(), own.clone());
         tokio::spawn(reload::watch_files(reload::key_files(&serving).to_vec(), reload_port.clone()));
         tokio::spawn(reload::watch_files(reload::key_files(&own).to_vec(), reload_client.clone()));
         let follower = CaFollower {
@@ -238,6 +227,21 @@ fn connect(api: &[String], ca_pem: String, pair: CertifiedKey, tls_dir: &Path) -
     let client = Client::new(api_kube::Options::new(api.to_vec(), ca_pem, pair.cert_pem, pair.key_pem))?;
     client.set_fallbacks(known_masters::read(tls_dir));
     Ok(client)
+}
+
+/// A function that gives the client the certificates that are in its files.
+pub fn client_reloader(masters: Client, ca: PathBuf, stem: PathBuf) -> impl Fn() -> Result<()> + Clone {
+    move || {
+        let (ca_pem, pair, client) = (trireme_pki::read_file(&ca)?, CertifiedKey::read(&stem)?, masters.clone());
+        // The two files were read whole and fit, or the client keeps what it has.
+        tls::api_server(&ca_pem, &pair)?;
+        tokio::spawn(async move {
+            if let Err(error) = client.renew(&ca_pem, &pair.cert_pem, &pair.key_pem).await {
+                tracing::warn!(%error, "a node's new certificate cannot be used");
+            }
+        });
+        Ok(())
+    }
 }
 
 /// Exchanges the node's certificate, which has expired or is of a retired CA, for a short one, which is due for a regular renewal.

@@ -8,9 +8,10 @@ use anyhow::Result;
 use api_kube::Client;
 use futures::future::LocalBoxFuture;
 use server_network::{Network, Options};
-use trireme_pki::CertifiedKey;
+use trireme_pki::{CertifiedKey, reload};
 use trireme_process::shutdown;
 
+use crate::certificates::client_reloader;
 use crate::cluster::ClusterFlags;
 use crate::process_metrics;
 
@@ -60,8 +61,12 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             return server_network::clean_up(&cni_dirs).await;
         }
         let ca_pem = trireme_pki::read_file(&args.ca)?;
-        let pair = CertifiedKey::read(&args.tls_dir.join(&node))?;
+        let stem = args.tls_dir.join(&node);
+        let pair = CertifiedKey::read(&stem)?;
         let client = Client::new(api_kube::Options::new(api.clone(), ca_pem, pair.cert_pem, pair.key_pem))?;
+        let mut files = reload::key_files(&stem).to_vec();
+        files.push(args.ca.clone());
+        tokio::spawn(reload::watch_files(files, client_reloader(client.clone(), args.ca, stem)));
         client.observe(process_metrics::count_request);
         let process_metrics = Arc::new(process_metrics::write);
         let mut stop = shutdown::on_signal()?;

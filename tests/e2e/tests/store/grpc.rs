@@ -77,7 +77,18 @@ async fn lock_passes_on_and_fences_its_last_holder(all: &Client) -> Result<()> {
         let txn = v1::TxnRequest { compares: vec![lock.guard()], ..Default::default() };
         assert_eq!(all.txn(txn).await?.succeeded, is_held);
     }
+    assert!(all.try_lock("/lock", 600).await?.is_none());
     second.close().await;
+
+    let owning = all.try_lock("/lock", 600).await?.context("the lock is free")?;
+    assert!(tokio::time::timeout(Duration::from_millis(200), owning.lost()).await.is_err());
+    all.delete(all.leader("/lock").await?.context("the lock is held")?.key).await?;
+    drop(all.lock("/lock", 600).await?);
+    let orphan = tokio::time::timeout(Duration::from_secs(60), all.session(600).await?.lock("/lock")).await??;
+    for lock in [old, owning, orphan] {
+        tokio::time::timeout(Duration::from_secs(60), lock.lost()).await?;
+        all.delete(lock.guard().keys.context("a guard has a key")?.start).await?;
+    }
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use api_client::Client;
-use api_kube::Options;
+use api_kube::{Options, Routing};
 use api_kubeconfig::{Content, Kubeconfig};
 use api_schema::parse::yaml;
 use trireme_local::Layout;
@@ -124,7 +124,7 @@ impl ClusterAccess {
         let ca_pem = read_file(&ca).context("cannot read the cluster's CA certificate (use --ca or --kubeconfig)")?;
         let pair =
             CertifiedKey::read(&identity).context("cannot read an administrator's certificate and key (--identity)")?;
-        Ok(Options::new(masters, ca_pem, pair.cert_pem, pair.key_pem))
+        Ok(Options { routing: Routing::for_command(), ..Options::new(masters, ca_pem, pair.cert_pem, pair.key_pem) })
     }
 }
 
