@@ -1,11 +1,14 @@
 //! A master behind the front door: its readiness, and its connections.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use api_http::{Address, connect_any};
 use parking_lot::Mutex;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use trireme_net::readiness::Probe;
@@ -23,7 +26,7 @@ pub(crate) const PROBE_LIMIT: Duration = Duration::from_secs(3);
 /// drains its connections in less time.
 const UNREADY_LIMIT: Duration = Duration::from_secs(6);
 
-/// How long a client waits for a probe that is due. Then it goes by the last one.
+/// How long a client waits for a probe that is due, or for a lookup. Then it goes by the last one.
 const REFRESH_LIMIT: Duration = Duration::from_millis(100);
 
 /// What asks a master whether it is ready.
@@ -39,7 +42,9 @@ impl Readiness for Probe {
 
 #[derive(Debug)]
 pub(crate) struct Backend {
-    pub(crate) address: SocketAddr,
+    pub(crate) address: Address,
+    /// What its name resolved to last.
+    resolved: watch::Sender<Vec<SocketAddr>>,
     pub(crate) ready: AtomicBool,
     /// Whether its last probe failed slowly, as with a machine that is off.
     is_silent: AtomicBool,
@@ -59,11 +64,12 @@ pub(crate) struct Backend {
 }
 
 impl Backend {
-    pub(crate) fn new(address: SocketAddr) -> Arc<Self> {
+    pub(crate) fn new(address: Address) -> Arc<Self> {
         let (ready, connections, carried, gone, wanted) = Default::default();
         let probed_at = watch::Sender::new(Instant::now());
         Arc::new(Self {
             address,
+            resolved: watch::Sender::new(Vec::new()),
             ready,
             is_silent: AtomicBool::new(false),
             connections,
@@ -76,11 +82,41 @@ impl Backend {
         })
     }
 
+    /// Looks its name up. The last answer stays when DNS is slow or down.
+    async fn resolve(&self, limit: Duration) {
+        if let Ok(Ok(found)) = timeout(limit, lookup_host(self.address.to_string())).await {
+            let mut found: Vec<SocketAddr> = found.collect();
+            self.resolved.send_if_modified(|known| {
+                std::mem::swap(known, &mut found);
+                *known != found
+            });
+        }
+    }
+
+    /// A connection, and the address that it leads to.
+    pub(crate) async fn connect(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        let limit = if self.resolved.borrow().is_empty() { PROBE_LIMIT } else { REFRESH_LIMIT };
+        self.resolve(limit).await;
+        let addresses = self.resolved.borrow().clone();
+        let stream = connect_any(addresses).await?;
+        let reached = stream.peer_addr()?;
+        Ok((stream, reached))
+    }
+
+    /// Waits until its name stands for other addresses. Nothing else would close the connections to the old one for minutes.
+    pub(crate) async fn moved_from(&self, old: SocketAddr) {
+        let mut resolved = self.resolved.subscribe();
+        while resolved.changed().await.is_ok() && resolved.borrow().contains(&old) {}
+    }
+
     /// Probes until the master has left the cluster.
     pub(crate) async fn keep_probing(self: Arc<Self>, mut probe: impl Readiness) {
         while !self.gone.load(Ordering::Relaxed) {
             let begun = Instant::now();
             let ready = probe.is_ready().await;
+            if ready && !self.ready.load(Ordering::Relaxed) {
+                self.resolve(PROBE_LIMIT).await;
+            }
             self.is_silent.store(!ready && begun.elapsed() >= crate::CONNECT_LIMIT, Ordering::Relaxed);
             if self.ready.swap(ready, Ordering::Relaxed) != ready {
                 tracing::info!(master = %self.address, ready, "readiness changed");
@@ -156,7 +192,7 @@ mod tests {
     use super::*;
 
     fn backend(port: u16) -> Arc<Backend> {
-        Backend::new(([127, 0, 0, 1], port).into())
+        Backend::new(Address::new("127.0.0.1", port))
     }
 
     /// A master, which answers as `answer` says, or never.
@@ -198,6 +234,15 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn only_connections_to_a_former_address_are_closed() {
+        let backend = backend(1);
+        let mut moves = [1, 2].map(|host| Box::pin(backend.moved_from(([127, 0, 0, host], 1).into())));
+        assert_eq!(moves.each_mut().map(|moved| moved.now_or_never().is_some()), [false, false]);
+        backend.resolve(PROBE_LIMIT).await;
+        assert_eq!(moves.map(|moved| moved.now_or_never().is_some()), [false, true]);
+    }
+
     #[test]
     fn ready_masters_with_few_connections_come_first() {
         let backends = [(1, false, 0), (2, true, 5), (3, true, 2)].map(|(port, ready, connections)| {
@@ -206,7 +251,7 @@ mod tests {
             backend.connections.store(connections, Ordering::Relaxed);
             backend
         });
-        let ports: Vec<u16> = order(&backends).iter().map(|backend| backend.address.port()).collect();
+        let ports: Vec<u16> = order(&backends).iter().map(|backend| backend.address.port).collect();
         assert_eq!(ports, [3, 2, 1]);
     }
 

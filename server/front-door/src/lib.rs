@@ -3,18 +3,19 @@
 //! It does not end TLS: clients' certificates reach the masters, and it needs no key. A connection goes to the ready master with the
 //! fewest connections, and to the next when that one does not answer. A master that is no longer ready gets no new connections, and
 //! loses its old ones after some seconds. Any master tells which others there are, so masters may come and go.
+//! Host names are resolved for each connection, so masters may also move.
 
 mod backend;
 mod client_hello;
 mod relay;
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use api_http::Route;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::RwLock;
 use prometheus_client::collector::Collector;
@@ -27,6 +28,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use trireme_net::readiness::Probe;
 use trireme_net::tcp;
+
+pub use api_http::Address;
 
 use self::backend::{Backend, CountedConnection, PROBE_INTERVAL, PROBE_LIMIT, close_unready, order};
 use self::client_hello::{ClientHello, Reply};
@@ -44,7 +47,7 @@ const REPLY_LIMITS: [Duration; 3] = [Duration::from_millis(400), Duration::from_
 pub struct FrontDoor {
     backends: RwLock<Vec<Arc<Backend>>>,
     /// Masters named on the command line. They stay, for all others may leave.
-    given: Vec<SocketAddr>,
+    given: Vec<Address>,
     tls: Arc<ClientConfig>,
     /// Connections that no master took.
     turned_away: AtomicU64,
@@ -52,15 +55,15 @@ pub struct FrontDoor {
 
 impl FrontDoor {
     /// Begins to probe the masters that are given.
-    pub fn new(given: Vec<SocketAddr>, tls: Arc<ClientConfig>) -> Arc<Self> {
+    pub fn new(given: Vec<Address>, tls: Arc<ClientConfig>) -> Arc<Self> {
         let door = Arc::new(Self { backends: RwLock::default(), given, tls, turned_away: AtomicU64::new(0) });
-        door.set_masters(&BTreeSet::new());
+        door.set_masters(&[]);
         door
     }
 
     /// Adds new masters, and removes those that are neither in the cluster nor on the command line.
-    fn set_masters(self: &Arc<Self>, members: &BTreeSet<SocketAddr>) {
-        let wanted: BTreeSet<SocketAddr> = self.given.iter().chain(members).copied().collect();
+    fn set_masters(self: &Arc<Self>, members: &[Address]) {
+        let wanted: Vec<Address> = self.given.iter().chain(members).cloned().collect();
         let mut backends = self.backends.write();
         backends.retain(|backend| {
             let stays = wanted.contains(&backend.address);
@@ -74,9 +77,14 @@ impl FrontDoor {
             if backends.iter().all(|backend| backend.address != address) {
                 let backend = Backend::new(address);
                 backends.push(backend.clone());
-                tokio::spawn(backend.keep_probing(Probe::new(address, self.tls.clone())));
+                let probe = self.probe(&backend);
+                tokio::spawn(backend.keep_probing(probe));
             }
         }
+    }
+
+    fn probe(&self, backend: &Backend) -> Probe {
+        Probe::over(Route::direct(backend.address.clone(), Some(self.tls.clone())))
     }
 
     /// Keeps the list of masters current: any ready master has it. Also moves clients away from unready masters.
@@ -91,15 +99,12 @@ impl FrontDoor {
             close_unready(&self.backends.read());
             asked = asked.filter(|(backend, _)| is_ready(backend)).or_else(|| {
                 let backend = order(&self.backends.read()).into_iter().find(|backend| is_ready(backend))?;
-                Some((backend.clone(), Probe::new(backend.address, self.tls.clone())))
+                Some((backend.clone(), self.probe(&backend)))
             });
             let Some((_, probe)) = &mut asked else { continue };
             let Some(answer) = probe.get("/trireme/masters", PROBE_LIMIT).await else { continue };
             let named: Vec<String> = api_json::from_slice(&answer).unwrap_or_default();
-            let mut members = BTreeSet::new();
-            for name in named {
-                members.extend(tokio::net::lookup_host(&name).await.ok().and_then(|mut found| found.next()));
-            }
+            let members: Vec<Address> = named.iter().filter_map(|name| name.parse().ok()).collect();
             if !members.is_empty() {
                 self.set_masters(&members);
             }
@@ -150,10 +155,10 @@ async fn forward(mut client: TcpStream, door: Arc<FrontDoor>) {
         let tried = order(&door.backends.read());
         for backend in tried {
             let started = Instant::now();
-            let connected = tokio::time::timeout(CONNECT_LIMIT.max(limit), TcpStream::connect(backend.address)).await;
+            let connected = tokio::time::timeout(CONNECT_LIMIT.max(limit), backend.connect()).await;
             // Only a refusal is final: a distant master gets more time in the next round.
             is_anyone_there |= !matches!(connected, Ok(Err(_)));
-            let Ok(Ok(mut master)) = connected else {
+            let Ok(Ok((mut master, reached))) = connected else {
                 backend.ready.store(false, Ordering::Relaxed);
                 continue;
             };
@@ -165,6 +170,7 @@ async fn forward(mut client: TcpStream, door: Arc<FrontDoor>) {
                     tokio::select! {
                         () = relay::run(&mut client, &mut master) => {}
                         () = backend.close.notified() => {}
+                        () = backend.moved_from(reached) => {}
                     }
                     return;
                 }
@@ -215,8 +221,8 @@ mod tests {
 
     use super::*;
 
-    fn address(port: u16) -> SocketAddr {
-        ([127, 0, 0, 1], port).into()
+    fn address(port: u16) -> Address {
+        Address::new("localhost", port)
     }
 
     #[tokio::test]
@@ -226,8 +232,8 @@ mod tests {
         let tls = trireme_pki::tls::anonymous_client(&authority.cert_pem).unwrap();
         let door = FrontDoor::new(vec![address(1)], tls);
         let check = |members: &[u16], expected: &[u16]| {
-            door.set_masters(&members.iter().copied().map(address).collect());
-            let mut known: Vec<u16> = door.backends.read().iter().map(|b| b.address.port()).collect();
+            door.set_masters(&members.iter().copied().map(address).collect::<Vec<_>>());
+            let mut known: Vec<u16> = door.backends.read().iter().map(|b| b.address.port).collect();
             known.sort_unstable();
             assert_eq!(known, expected, "{members:?}");
         };
@@ -237,9 +243,9 @@ mod tests {
     }
 
     /// A master that accepts connections, and answers only if it is well.
-    async fn master(is_well: bool) -> SocketAddr {
-        let listener = TcpListener::bind(address(0)).await.unwrap();
-        let at = listener.local_addr().unwrap();
+    async fn master(is_well: bool) -> Address {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let at = address(listener.local_addr().unwrap().port());
         tokio::spawn(async move {
             let mut open = Vec::new();
             loop {
@@ -262,25 +268,28 @@ mod tests {
         trireme_pki::tls::install_provider();
         let authority = trireme_pki::CertificateAuthority::generate().unwrap();
         let (paused, well) = (master(false).await, master(true).await);
-        let door = FrontDoor::new(vec![paused, well], trireme_pki::tls::anonymous_client(&authority.cert_pem).unwrap());
-        let backend = |at: SocketAddr| door.backends.read().iter().find(|b| b.address == at).unwrap().clone();
+        let door = FrontDoor::new(
+            vec![paused.clone(), well.clone()],
+            trireme_pki::tls::anonymous_client(&authority.cert_pem).unwrap(),
+        );
+        let backend = |at: &Address| door.backends.read().iter().find(|b| b.address == *at).unwrap().clone();
         // So that it comes first.
-        backend(paused).ready.store(true, Ordering::Relaxed);
-        let listener = TcpListener::bind(address(0)).await.unwrap();
+        backend(&paused).ready.store(true, Ordering::Relaxed);
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let carried = tokio::spawn(forward(listener.accept().await.unwrap().0, door.clone()));
         client.write_all(b"hello").await.unwrap();
         let mut answer = [0; 5];
         client.read_exact(&mut answer).await.unwrap();
         assert_eq!(&answer, b"hello");
-        assert!(!backend(paused).ready.load(Ordering::Relaxed));
-        assert_eq!(backend(well).carried.load(Ordering::Relaxed), 1);
+        assert!(!backend(&paused).ready.load(Ordering::Relaxed));
+        assert_eq!(backend(&well).carried.load(Ordering::Relaxed), 1);
         client.write_all(b"again").await.unwrap();
         client.read_exact(&mut answer).await.unwrap();
         assert_eq!(&answer, b"again");
         drop(client);
         carried.await.unwrap();
-        assert_eq!(backend(well).connections.load(Ordering::Relaxed), 0);
-        assert_eq!(backend(paused).connections.load(Ordering::Relaxed), 0);
+        assert_eq!(backend(&well).connections.load(Ordering::Relaxed), 0);
+        assert_eq!(backend(&paused).connections.load(Ordering::Relaxed), 0);
     }
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result};
-use trireme_front_door::FrontDoor;
+use trireme_front_door::{Address, FrontDoor};
 
 /// `trireme front-door`
 #[derive(Debug, clap::Args)]
@@ -15,8 +15,8 @@ pub struct Args {
     #[arg(long)]
     listen: SocketAddr,
     /// API address of a master. Repeatable. Other masters are discovered.
-    #[arg(long = "backend", required = true)]
-    backends: Vec<SocketAddr>,
+    #[arg(long = "backend", value_name = "HOST:PORT", required = true)]
+    backends: Vec<Address>,
     /// The cluster's CA certificate.
     #[arg(long)]
     ca: std::path::PathBuf,
