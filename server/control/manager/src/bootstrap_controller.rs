@@ -1,5 +1,5 @@
 //! The controller of the objects that every cluster has: restores them after a change, and updates the endpoints of the
-//! `kubernetes` Service when members join or leave.
+//! `kubernetes` Service when members join, leave or move.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,19 +43,24 @@ impl BootstrapController {
 
     /// Wakes the task if the members have changed.
     pub(super) fn check_members(&mut self, options: &Options) {
-        let status = options.store.status();
-        let members = &status.borrow().members;
-        if *members != self.members {
-            self.members.clone_from(members);
+        let members = resolved_members(options);
+        if members != self.members {
+            self.members = members;
             self.wake.send_replace(());
         }
     }
 }
 
+/// The members whose IP address is known, with that address.
+pub(super) fn resolved_members(options: &Options) -> Vec<Member> {
+    let members = options.store.status().borrow().members.clone();
+    members.into_iter().filter_map(|member| options.runtime.resolve(member)).collect()
+}
+
 async fn run(options: Options, executor: Arc<Executor>, mut wakes: watch::Receiver<()>) {
     while wakes.changed().await.is_ok() {
         loop {
-            let members = options.store.status().borrow().members.clone();
+            let members = resolved_members(&options);
             let caller = Caller { trusted: true, ..executor.caller("trireme-manager") };
             let kept =
                 contain_future(Part::Controller, Box::pin(bootstrap::keep(&options.api, &caller, &members))).await;

@@ -12,7 +12,7 @@ use server_scheduler::Scheduler;
 use tokio::sync::mpsc;
 use tracing::Instrument;
 
-use super::bootstrap_controller::BootstrapController;
+use super::bootstrap_controller::{BootstrapController, resolved_members};
 use super::completion::Completion;
 use super::executor::Executor;
 use super::informer::Informer;
@@ -37,7 +37,7 @@ pub(super) async fn prepare(
     executor: &Executor,
     informer: &mut Informer,
 ) -> Result<Vec<Member>, &'static str> {
-    let members = options.store.status().borrow().members.clone();
+    let members = resolved_members(options);
     let caller = Caller { trusted: true, ..executor.caller("trireme-manager") };
     // After a panic the epoch goes on: the next one would meet the same object.
     if let Ok(Err(status)) =

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use api_json::Value;
-use raft_state::store::BoxFuture;
+use raft_state::store::{BoxFuture, Member};
 use server_controllers::{MissedWork, TimerAge};
 use tokio::sync::oneshot;
 
@@ -21,6 +21,11 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// The steady clock, for deadlines and timers.
     fn now(&self) -> Instant;
+
+    /// The member with an IP address in place of a host name in its API address; `None` while that is unknown.
+    fn resolve(&self, member: Member) -> Option<Member> {
+        Some(member)
+    }
 
     /// Asks the leader for the ages of its timers; `None` when it does not answer.
     fn leader_timers(&self) -> BoxFuture<'_, Option<Vec<TimerAge>>> {

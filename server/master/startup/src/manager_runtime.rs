@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 use api_json::Value;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use raft_state::store::BoxFuture;
+use raft_state::store::{BoxFuture, Member};
 use server_manager::{Options, Runtime, TimerAge};
 use tokio::sync::{oneshot, watch};
 use trireme_pki::rotation::CaWatch;
 use trireme_process::shutdown;
 
 use crate::manager_timers::TimerTransfer;
+use crate::member_addresses::MemberAddresses;
 use crate::request_signer::RequestSigner;
 
 /// Runs the manager until `stop` turns true. Other CAs begin another epoch, in which the controllers publish them.
@@ -44,6 +45,7 @@ pub struct TokioRuntime {
     /// Signs certificates.
     pub ca: CaWatch,
     pub(crate) timers: TimerTransfer,
+    pub(crate) addresses: MemberAddresses,
 }
 
 impl Runtime for TokioRuntime {
@@ -61,6 +63,10 @@ impl Runtime for TokioRuntime {
 
     fn now(&self) -> Instant {
         Instant::now()
+    }
+
+    fn resolve(&self, member: Member) -> Option<Member> {
+        self.addresses.resolve(member)
     }
 
     fn leader_timers(&self) -> BoxFuture<'_, Option<Vec<TimerAge>>> {

@@ -31,7 +31,12 @@ impl MemberList {
     /// Reads the list, and adds what it says to the configuration.
     ///
     /// Scripts start a new cluster by emptying the data directories. On an installed machine that is a missing disk.
-    pub(crate) fn open(directory: &Path, is_installed: bool, config: &mut NodeConfig) -> Result<Self> {
+    pub(crate) fn open(
+        directory: &Path,
+        is_installed: bool,
+        configured_id: Option<String>,
+        config: &mut NodeConfig,
+    ) -> Result<Self> {
         let path = path(directory, &config.name);
         // The store reports a damaged identity itself.
         let identity = Identity::read(&config.data_dir).ok().flatten();
@@ -54,7 +59,7 @@ impl MemberList {
         }
         let mut list = Self {
             path,
-            configured_id: config.cluster_id.clone(),
+            configured_id: configured_id.unwrap_or_else(|| config.cluster_id.clone()),
             content: Value::Null,
             data_dir: config.data_dir.clone(),
         };

@@ -1,6 +1,7 @@
 //! The member identity of a master: a first member of a new cluster, or one that joins.
 
 pub(super) mod clone;
+pub(super) mod join_addresses;
 pub(super) mod member_list;
 pub(super) mod waiting_port;
 
@@ -24,18 +25,20 @@ impl MemberIdentity {
     /// By the `--member` of this master's name.
     pub(super) fn of_first_member(args: &Args) -> Result<Self> {
         let id = args.members.iter().find(|m| m.0.name == args.name).map(|m| m.0.id);
-        let id = id.with_context(|| format!("--name {} is not one of the members", args.name))?;
+        let id = id.with_context(|| {
+            format!("--name {} is not one of the members; to join them, give --advertise-peer", args.name)
+        })?;
         Ok(Self { id, cluster_id: args.cluster_id.clone().unwrap_or_default() })
     }
 
-    /// By the data folder, when this master has joined before. Else it joins.
-    pub(super) async fn by_joining(args: &Args) -> Result<Self> {
+    /// By the data folder, when this master has joined before. Else it joins through these API addresses.
+    pub(super) async fn by_joining(args: &Args, masters: Vec<String>) -> Result<Self> {
         let known = Identity::read(&args.data_dir)?.filter(|known| known.member != 0);
         if let Some(known) = known {
             return Ok(Self { id: known.member, cluster_id: known.cluster });
         }
         let options = trireme_join::JoinOptions {
-            masters: args.join.clone(),
+            masters,
             token: args.token.clone(),
             name: args.name.clone(),
             peer_address: args.peer_address(),

@@ -1,0 +1,59 @@
+//! The choice between founding and joining, which lets all masters of a cluster have the same `--member`.
+
+use std::time::Duration;
+
+use api_http::Route;
+use futures::future::join_all;
+use trireme_net::readiness::Probe;
+use trireme_operations::monitoring::cluster::MemberReport;
+use trireme_pki::{read_file, tls};
+
+use super::member_list;
+use crate::args::Args;
+
+/// A probe takes three round trips, and may lose a packet.
+const PROBE_LIMIT: Duration = Duration::from_secs(3);
+
+/// The API addresses through which this master joins. Without any, it starts as a founder.
+pub(crate) async fn choose(args: &Args) -> Vec<String> {
+    if !args.join.is_empty() {
+        return args.join.clone();
+    }
+    if args.members.iter().all(|member| member.0.name != args.name) {
+        // Without an address of its own, its name is more likely mistyped.
+        return if args.advertise_peer.is_some() { known_masters(args) } else { Vec::new() };
+    }
+
+    // An empty founder rejoins through the peer port, which takes no token. A token that is left over from a deleted cluster must
+    // not keep it from founding the next one.
+    if args.token.is_none() || args.data_dir.join("state").exists() {
+        return Vec::new();
+    }
+    let masters = known_masters(args);
+    let Ok(tls) = read_file(&args.tls_dir.join("ca.crt")).and_then(|ca_pem| tls::anonymous_client(&ca_pem)) else {
+        // Only joining brings certificates.
+        return masters;
+    };
+    let tls = &tls;
+    let probes = masters.into_iter().map(|master| async move {
+        let mut probe = Probe::over(Route::direct(master.parse().ok()?, Some(tls.clone())));
+        probe.get("/readyz", PROBE_LIMIT).await?;
+        Some(master)
+    });
+    join_all(probes).await.into_iter().flatten().collect()
+}
+
+/// The other founders, and then the other masters of the member list.
+fn known_masters(args: &Args) -> Vec<String> {
+    let founders = args.members.iter().map(|member| member.0.clone().into());
+    let mut known: Vec<MemberReport> = founders.collect();
+    known.extend(member_list::read_members(args.member_list_dir(), &args.name));
+
+    let mut addresses = Vec::new();
+    for member in known {
+        if member.name != args.name && !member.api_address.is_empty() && !addresses.contains(&member.api_address) {
+            addresses.push(member.api_address);
+        }
+    }
+    addresses
+}
