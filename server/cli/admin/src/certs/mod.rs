@@ -1,5 +1,6 @@
 //! `trireme certs`: the certificates of a cluster whose masters do not share a folder (docker compose, machines).
 
+mod admin_kubeconfig;
 mod overwrite;
 mod revocations;
 mod rotation;
@@ -58,11 +59,7 @@ enum Command {
         files: Vec<PathBuf>,
     },
     /// Print the administrator's kubeconfig.
-    Kubeconfig {
-        /// The --admin directory of `issue`.
-        #[arg(long)]
-        admin: PathBuf,
-    },
+    Kubeconfig(admin_kubeconfig::Args),
 }
 
 #[derive(Debug, clap::Args)]
@@ -180,12 +177,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             Command::RotateCa(args) => rotation::rotate(&args).await,
             Command::RetireCa { args, confirmation } => rotation::retire(&args, confirmation).await,
             Command::Show { files } => show(&files),
-            Command::Kubeconfig { admin } => {
-                let path = admin.join("kubeconfig");
-                let config = std::fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
-                say!("{}", config.trim_end());
-                Ok(())
-            }
+            Command::Kubeconfig(args) => args.run().await,
         }
     })
 }

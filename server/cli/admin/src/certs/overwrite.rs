@@ -11,6 +11,9 @@ use trireme_pki::reload::key_files;
 use trireme_pki::{CertificateAuthority, read_file, write_public};
 use trireme_process::say;
 
+/// Where the Compose files mount the directories.
+const COMPOSE_VOLUMES: &str = "/volumes";
+
 /// The certificates of the CAs that an authority trusts or has replaced.
 fn known_cas(authority: &CertificateAuthority) -> String {
     authority.predecessors().into_iter().map(|earlier| earlier.pem).chain([authority.cert_pem.clone()]).collect()
@@ -37,6 +40,10 @@ pub fn check_cluster(directory: &Path, authority: Option<&CertificateAuthority>)
         "on this machine `trireme install --san NAME` adds a name, and certificates renew themselves".to_owned()
     } else if directory.join("ca.key").exists() {
         format!("give --authority={shown}")
+    } else if directory.starts_with(COMPOSE_VOLUMES) {
+        "this Compose project is partly deleted. To delete the rest, with all data and backups, run \
+         `docker compose --profile five --profile containers down -v`. To keep the data, see docs/operate/compose.md"
+            .to_owned()
     } else {
         "give --authority the directory with that cluster's ca.key".to_owned()
     };

@@ -123,6 +123,10 @@ pub fn token(output: Output, token: &v1::CreateTokenResponse, name: &str, replic
     }
     say!("  {command} \\");
     say!("    --data-dir=<directory> --tls-dir=<directory> --api-listen=<address:port> --peer-listen=<address:port>\n");
+    if !replica {
+        say!("Or in Compose, with an empty data volume:\n");
+        say!("  TRIREME_TOKEN={} docker compose up -d {name}\n", token.token);
+    }
     say!(
         "It joins as a learner and votes when it has caught up and the number of voters stays odd: `trireme cluster status`."
     );
