@@ -9,7 +9,7 @@ services:
     working_dir: /var/lib/etcd
     healthcheck:
       test: ["CMD", "/trireme", "health", "--etcd=127.0.0.1:2379"]
-      interval: 2s
+      interval: 30s
       start_period: 60s
 
     command: /usr/local/bin/etcd --data-dir=/etcd-data --listen-client-urls=http://0.0.0.0:2379 --advertise-client-urls=http://etcd:2379

@@ -14,9 +14,9 @@ services:
       - --data-dir=/volumes/m1/store
       - --data-dir=/volumes/m2/store
       - --data-dir=/volumes/m3/store
-      - --member=1=m1,10.231.${TRIREME_NET:-88}.11:2380,10.231.${TRIREME_NET:-88}.11:6443
-      - --member=2=m2,10.231.${TRIREME_NET:-88}.12:2380,10.231.${TRIREME_NET:-88}.12:6443
-      - --member=3=m3,10.231.${TRIREME_NET:-88}.13:2380,10.231.${TRIREME_NET:-88}.13:6443
+      - --member=1=m1,m1:2380,m1:6443
+      - --member=2=m2,m2:2380,m2:6443
+      - --member=3=m3,m3:2380,m3:6443
     environment: [AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN, AWS_ENDPOINT_URL, AWS_REGION]
     networks: [trireme]
     volumes:

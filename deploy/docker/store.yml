@@ -11,6 +11,8 @@ x-service: &service
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+  dns_opt: ["timeout:1", "attempts:3"] # Docker asks your DNS server for the name of a stopped container, and that may not answer.
+  logging: {driver: json-file, options: {max-size: 10m, max-file: "3"}}
 
 x-member: &member
   <<: *service
@@ -21,13 +23,15 @@ x-member: &member
     TRIREME_API_LISTEN: 0.0.0.0:6443
     TRIREME_PEER_LISTEN: 0.0.0.0:2380
     TRIREME_ETCD_LISTEN: http://0.0.0.0:2379
+    TRIREME_SHARED_MACHINE: "true"
+    TRIREME_TOKEN:
     TRIREME_MEMBERS: "1=etcd1,etcd1:2380,etcd1:6443,http://etcd1:2379;2=etcd2,etcd2:2380,etcd2:6443,http://etcd2:2379;3=etcd3,etcd3:2380,etcd3:6443,http://etcd3:2379"
   stop_grace_period: 15s
   healthcheck:
     test: ["CMD", "/trireme", "health", "--ca=/tls/ca.crt"]
-    interval: 2s
-    timeout: 3s
-    retries: 15
+    interval: 30s
+    retries: 2
+    start_period: 60s
   depends_on: &certified
     certs: {condition: service_completed_successfully}
 
@@ -57,18 +61,21 @@ services:
 
   etcd1:
     <<: *member
+    hostname: etcd1
     command: ["server", "--store-only", "--name=etcd1"]
     ports: ["127.0.0.1:${TRIREME_ETCD1_PORT:-2379}:2379"]
     volumes: ["etcd1-tls:/tls", "etcd1-data:/data"]
 
   etcd2:
     <<: *member
+    hostname: etcd2
     command: ["server", "--store-only", "--name=etcd2"]
     ports: ["127.0.0.1:${TRIREME_ETCD2_PORT:-22379}:2379"]
     volumes: ["etcd2-tls:/tls", "etcd2-data:/data"]
 
   etcd3:
     <<: *member
+    hostname: etcd3
     command: ["server", "--store-only", "--name=etcd3"]
     ports: ["127.0.0.1:${TRIREME_ETCD3_PORT:-32379}:2379"]
     volumes: ["etcd3-tls:/tls", "etcd3-data:/data"]

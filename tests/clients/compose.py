@@ -181,6 +181,7 @@ def users_containers() -> None:
     os.environ["COMPOSE_FILE"] += f":{TREE}/deploy/docker/internal-etcd.yml"
     compose("--profile=five", "up", "-d")
     inside = ["nsenter", "--net", f"--target={app['State']['Pid']}", "env", "ETCDCTL_ENDPOINTS=https://10.231.88.11:2379"]
+    inside += ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"', app["ResolvConfPath"]]
     wait_for("all listed members", lambda: run(*inside, "etcdctl", "endpoint", "health", "--cluster") is not None)
     run("docker", "rm", "--force", "app")
 

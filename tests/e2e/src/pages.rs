@@ -10,9 +10,6 @@ pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("tests/e2e lies two folders down")
 }
 
-/// The page that shows containers; `tests/docs/compose.rs` runs its blocks marked `docker`.
-pub const CONTAINERS: &str = "docs/start/compose.md";
-
 /// README, CONTRIBUTING, and every page of docs: paths from the tree's folder.
 ///
 /// # Panics

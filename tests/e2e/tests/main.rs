@@ -12,8 +12,6 @@ mod anonymous_access;
 mod backups;
 #[path = "docs/command_line.rs"]
 mod command_line;
-#[path = "docs/compose.rs"]
-mod compose;
 #[path = "docs/docs.rs"]
 mod docs;
 #[path = "docs/docs_commands.rs"]

@@ -1,7 +1,7 @@
 //! The commands in README and docs, run as printed: every block marked `sh`, page by page, in order.
 //!
 //! A block may name its requirements after `sh` (```` ```sh grpcurl ````), and is skipped where one is missing. Two words
-//! name the test that runs it: `apart` for clusters beside the first, `docker` for compose.rs.
+//! name the test that runs it: `apart` for clusters beside the first, `docker` for tests/compose.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -44,6 +44,8 @@ const REPAIRS: [&str; 3] =
 /// Pages whose blocks marked `systemd` are run by tests/machines/lifecycle/test_runbooks.py.
 const RUNBOOKS: [&str; 3] =
     ["docs/operate/lost-master.md", "docs/operate/lost-quorum.md", "docs/operate/full-store.md"];
+/// Pages whose blocks marked `docker` are run by tests/compose.
+const WITH_DOCKER: &[&str] = &["README.md", "docs/operate/compose.md", "docs/start/chaos.md", "docs/start/compose.md"];
 /// Folders of the clusters that the pages start.
 const CLUSTERS: [&str; 3] = [".trireme", "store", ".restored"];
 
@@ -229,7 +231,7 @@ fn every_command_block_is_run_by_a_test() {
                             "systemd" if RUNBOOKS.contains(&page.as_str()) => true,
                             "apart" => APART.contains(&page.as_str()),
                             "systemd" if DISASTERS.contains(&page.as_str()) => true,
-                            "docker" => page == pages::CONTAINERS,
+                            "docker" => WITH_DOCKER.contains(&page.as_str()),
                             // tests/machines/test_node.py has these commands, with an image that is made there.
                             "containers" => page == "docs/start/local.md",
                             // tests/machines/lifecycle/test_volume_backups.py runs these.
