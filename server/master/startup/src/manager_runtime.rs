@@ -12,8 +12,8 @@ use tokio::sync::{oneshot, watch};
 use trireme_pki::rotation::CaWatch;
 use trireme_process::shutdown;
 
+use crate::identity::member_addresses::MemberAddresses;
 use crate::manager_timers::TimerTransfer;
-use crate::member_addresses::MemberAddresses;
 use crate::request_signer::RequestSigner;
 
 /// Runs the manager until `stop` turns true. Other CAs begin another epoch, in which the controllers publish them.

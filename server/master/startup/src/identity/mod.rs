@@ -2,6 +2,7 @@
 
 pub(super) mod clone;
 pub(super) mod join_addresses;
+pub(super) mod member_addresses;
 pub(super) mod member_list;
 pub(super) mod waiting_port;
 
