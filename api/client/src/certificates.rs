@@ -10,7 +10,16 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 use tower::BoxError;
 
-use crate::Tls;
+/// Certificates, PEM.
+#[derive(Clone, Debug, Default)]
+pub struct Tls {
+    /// The cluster's authority.
+    pub ca_pem: String,
+    /// The client's certificate; empty for a client with a token.
+    pub cert_pem: String,
+    /// Its key.
+    pub key_pem: String,
+}
 
 /// The file that each PEM text came from. A text that the program has replaced has none.
 #[derive(Clone, Debug, Default)]

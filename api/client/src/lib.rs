@@ -40,6 +40,7 @@ mod unverified_tls;
 mod watch;
 
 pub use api_proto::v1;
+pub use certificates::Tls;
 pub use config::Config;
 pub use election::LeaderWatch;
 pub use error::Error;
@@ -47,7 +48,7 @@ pub use freshness::Freshness;
 pub use list::List;
 pub use lock::Lock;
 pub use maintenance::Backup;
-pub use masters::{Client, Options, Tls, Token};
+pub use masters::{Client, Options, Token};
 pub use objects::ObjectWatch;
 pub use session::Session;
 pub use unverified_tls::{probe_tls, unverified_tls};

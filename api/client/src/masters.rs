@@ -13,7 +13,7 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::channel::{Channel, Connector, Delivery};
 use crate::error::{is_connect_failure, is_transient, is_untrusted, was_not_applied};
-use crate::{Config, Error};
+use crate::{Config, Error, Tls};
 
 /// A call for a lease leaves a silent master after this, because a lease may last only 2 s. Other calls wait for the pings.
 const SILENCE_LIMIT: Duration = Duration::from_secs(1);
@@ -39,17 +39,6 @@ pub struct Options {
     pub tls: Option<Tls>,
     /// How long a call may take, with everything that is tried again. Watches and backups have no limit.
     pub deadline: Duration,
-}
-
-/// Certificates, PEM.
-#[derive(Clone, Debug, Default)]
-pub struct Tls {
-    /// The cluster's authority.
-    pub ca_pem: String,
-    /// The client's certificate; empty for a client with a token.
-    pub cert_pem: String,
-    /// Its key.
-    pub key_pem: String,
 }
 
 /// A bearer token.
