@@ -391,6 +391,7 @@ test_all() {
   idle=$!
   step "real containers and their network, on two nodes" tests/machines/main.py test
   step "a restore on an installed machine" tests/machines/main.py lifecycle test_a_lost_machine_returns_with_its_database
+  step "Compose: the manual's steps, and a walk" tests/compose/main.py manual walk
   step "the tests of the suite's own scripts" tests/suite/unittests.py tests/suite
   wait "$idle"
 
@@ -494,6 +495,7 @@ nightly_chaos() {
   attempt ./x chaos --seed "$seed" --lasting 5
   attempt ./x chaos nodes --seed "$seed"
   attempt ./x planted
+  attempt env TRIREME_BUILD_RELEASES=1 ./x compose chaos
 }
 
 nightly_fuzz() {
@@ -529,6 +531,7 @@ nightly_etcd() { attempt ./x etcd; }
 nightly_clients() {
   ensure_packages '/usr/lib/postgresql/*/bin/postgres:postgresql'
   attempt ./x clients
+  attempt env TRIREME_BUILD_RELEASES=1 ./x compose demo walk --seed "$seed" --walks 5
 }
 
 nightly_charts() {
@@ -638,6 +641,12 @@ cmd_clients() { ## clients [patroni] [apiserver] [runbooks] [counters] [planted]
   TRIREME_CHAOS=$target/debug/chaos exec tests/clients/main.py "$@"
 }
 
+cmd_compose() { ## compose [manual] [walk] [demo] [idle] [chaos] [--seed S] [--walks N]: tests of docker-compose.yml, on an engine of their own; needs root
+  prepare_comparison
+  [[ " $* " != *' chaos '* ]] || compile -p trireme -p jepsen --features trireme/planted-bugs
+  TRIREME_CHAOS=$target/debug/chaos exec tests/compose/main.py "$@"
+}
+
 prepare_comparison() {
   choose_binary
   test_tools "${node_packages[@]}"
@@ -719,11 +728,18 @@ cmd_conformance() { ## conformance [all|api|workloads|nodes|network|beyond|FILE]
 cmd_charts() { ## charts [FOLDER [PORT]]: the Helm charts of PostgreSQL, Redis and Prometheus, from install to the death of a node; without FOLDER, stand-ins for them
   choose_binary; tests/charts/run.sh "$@"; }
 
-cmd_image() { ## image [TAG]: the container images (trireme:dev, and trireme:dev-node with containerd), from scratch: no registry is asked
+cmd_image() { ## image [--chaos] [TAG]: the container images (trireme:dev, and trireme:dev-node with containerd) of this tree or TRIREME_BIN, without a registry; --chaos adds that of the service chaos
   has docker || apt docker.io docker-compose
   docker info >/dev/null 2>&1 || die "no docker engine answers: start it (systemctl start docker, or as root: dockerd &)"
-  build
-  deploy/docker/context.sh "$binary" target/image
+  choose_binary
+  if [ "${1:-}" = --chaos ]; then
+    shift
+    ensure_packages ip:iproute2
+    compile --release -p jepsen
+    deploy/docker/chaos-context.sh "$target/release/chaos" target/chaos-image
+    docker build --quiet --tag trireme-chaos:dev --file deploy/docker/chaos.Dockerfile target/chaos-image
+  fi
+  deploy/docker/context.sh "$TRIREME_BIN" target/image
   docker build --quiet --tag "${1:-trireme:dev}" --file deploy/docker/Dockerfile target/image
   deploy/node-tools.sh "$node_tools" || { say "without containerd's packages there is no image for --profile containers"; return; }
   deploy/docker/node-context.sh "$node_tools" target/node-image
