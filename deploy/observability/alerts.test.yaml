@@ -258,6 +258,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: nodes}
             exp_annotations: {summary: 'Nodes at nodes cannot renew their leases', runbook: 'docs/operate/alerts.md#triremenodeleasesfail'}
+  # A client leaks watches for ten minutes.
+  - interval: 1m
+    input_series:
+      - {series: 'trireme_memory_shortage_client_bytes{instance="m1", client="jane at 10.0.0.1"}', values: '104857600x10'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: TriremeClientMemoryShort
+        exp_alerts:
+          - exp_labels: {severity: warning, client: jane at 10.0.0.1}
+            exp_annotations: {summary: 'Memory for clients is short, and jane at 10.0.0.1 holds 100MiB', runbook: 'docs/operate/alerts.md#triremeclientmemoryshort'}
+      - {eval_time: 20m, alertname: TriremeClientMemoryShort, exp_alerts: []}
   # One namespace fills the store, beside a larger one that does not grow.
   - interval: 1m
     input_series:

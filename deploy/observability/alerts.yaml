@@ -91,6 +91,13 @@ groups:
         annotations:
           summary: The data disk of {{ $labels.instance }} is filling up
           runbook: docs/operate/alerts.md#triremediskfilling
+      - alert: TriremeClientMemoryShort
+        expr: max by (client) (trireme_memory_shortage_client_bytes) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Memory for clients is short, and {{ $labels.client }} holds {{ $value | humanize1024 }}B
+          runbook: docs/operate/alerts.md#triremeclientmemoryshort
       - alert: TriremeStoreNearBudget
         expr: max(trireme_store_size_bytes / trireme_store_memory_budget_bytes) > 0.8
         for: 1m

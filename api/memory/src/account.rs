@@ -1,20 +1,20 @@
-//! A tenant's account, and the reservations that its requests take.
+//! A connection's account, and the reservations that its requests take.
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::{Duration, Instant};
 
-use raft_state::Entry;
 use tokio::time::timeout;
 
-use crate::lane::{Lane, Share};
-use crate::pool::{LANES, Pool, RESERVE, Stage};
-use crate::stalls::SEARCH_EVERY;
+use crate::admission::{MODEST_BYTES_MAX, SMALL_BYTES_MAX};
+use crate::connection::Connection;
+use crate::{Pool, Stage, Tenant};
 
-/// A reservation up to this size may use the reserve. The renewal of a Lease needs less than half of it.
-pub const SMALL_BYTES_MAX: usize = 32 << 10;
+/// What an open request or stream takes: its tasks, its head, and its state in the server.
+pub const STREAM_BYTES: usize = 16 << 10;
+/// How often a wait for readers is reported: as often as the pool is relieved.
+const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// The longest wait before a refusal: as for a seat of flow control, and longer than a stalled client keeps its memory.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 
@@ -29,88 +29,91 @@ pub enum NoRoom {
     TooLarge,
 }
 
-pub(crate) struct Tenant {
-    pool: Arc<Pool>,
-    shares: [Arc<Share>; LANES],
-    open_requests: AtomicUsize,
-    is_limited: bool,
-}
-
-impl Tenant {
-    pub(crate) fn new(pool: Arc<Pool>, bytes_max: usize) -> Arc<Self> {
-        let shares = std::array::from_fn(|_| Share::new(bytes_max));
-        Arc::new(Self { pool, shares, open_requests: 0.into(), is_limited: bytes_max < usize::MAX })
-    }
-}
-
-/// One tenant's access to the pool.
+/// One connection's access to the pool. Servers add it to the extensions of each request.
 #[derive(Clone)]
-pub struct Account(pub(crate) Arc<Tenant>);
+pub struct Account {
+    pub(crate) connection: Arc<Connection>,
+    pub(crate) tenant: Option<Arc<Tenant>>,
+}
 
 impl Account {
     /// The pool.
     pub fn pool(&self) -> &Pool {
-        &self.0.pool
+        &self.connection.pool
     }
 
-    pub(crate) fn lane(&self, index: usize) -> (&Lane, &Arc<Share>) {
-        (&self.0.pool.lanes[index], &self.0.shares[index])
+    /// The account for a new request of the connection.
+    #[must_use]
+    pub fn for_request(&self) -> Self {
+        self.connection.requests.fetch_add(1, Relaxed);
+        self.clone()
     }
 
-    /// The most that a request should reserve, where the client can ask for less. A tenant's request leaves half of its stage
-    /// to others, however slowly it is read.
+    /// The same account, whose reservations also count for a tenant.
+    #[must_use]
+    pub fn with_tenant(self, tenant: Arc<Tenant>) -> Self {
+        Self { tenant: Some(tenant), ..self }
+    }
+
+    /// The tenant for which it counts.
+    pub fn tenant(&self) -> Option<&Tenant> {
+        self.tenant.as_deref()
+    }
+
+    /// Names the connection's user.
+    pub fn set_user(&self, user: &str) {
+        user.clone_into(&mut self.connection.user.lock());
+    }
+
+    /// Waits until the connection must be closed.
+    pub async fn evicted(&self) {
+        self.connection.eviction.cancelled().await;
+    }
+
+    /// The most that a request should reserve, where the client can ask for less.
     pub fn request_bytes_max(&self) -> usize {
-        self.pool().capacity_bytes() / if self.0.is_limited { 8 } else { 2 }
-    }
-
-    /// What a list counts for keeping these entries: its pointers. Under pressure it counts the entries too, because it keeps
-    /// those that are replaced while the client reads.
-    pub fn selection_bytes(&self, entries: &[Arc<Entry>]) -> usize {
-        match self.pool().is_under_pressure() {
-            true => entries.iter().map(|entry| entry.size_bytes()).sum(),
-            false => size_of_val(entries),
-        }
-    }
-
-    /// Counts a request until the result is dropped.
-    pub fn open_request(&self) -> OpenRequest {
-        OpenRequest { others: self.0.open_requests.fetch_add(1, Relaxed), account: self.clone() }
+        self.pool().nominal_bytes() / if self.tenant.is_some() { 8 } else { 2 }
     }
 
     /// A reservation of no bytes.
     pub fn empty(&self, stage: Stage) -> Reservation {
-        Reservation { account: self.clone(), stage, lane: stage as usize, bytes: 0 }
+        Reservation { account: self.clone(), stage, bytes: 0 }
+    }
+
+    /// Counts data that exists, even beyond the capacity.
+    pub fn count(&self, stage: Stage, bytes: usize) -> Reservation {
+        let mut reservation = self.empty(stage);
+        reservation.resize(bytes);
+        reservation
+    }
+
+    /// Reserves for a stream or a watch. That does not wait, because the open ones may never end.
+    ///
+    /// # Errors
+    /// When the connection has too much open.
+    pub fn open(&self, bytes: usize) -> Result<Reservation, NoRoom> {
+        self.pool().close_leaks();
+        self.try_reserve(Stage::Open, bytes).ok_or_else(|| self.refuse())
     }
 
     /// Reserves without waiting.
     pub fn try_reserve(&self, stage: Stage, bytes: usize) -> Option<Reservation> {
-        if bytes == 0 {
-            return Some(self.empty(stage));
-        }
-        let mut lanes = (bytes <= SMALL_BYTES_MAX)
-            .then_some(RESERVE)
-            .into_iter()
-            .chain(std::iter::once_with(|| self.pool().lane_for(stage, bytes)));
-        lanes.find_map(|index| {
-            let (lane, share) = self.lane(index);
-            lane.is_open(share, bytes).then(|| {
-                lane.add(share, bytes);
-                Reservation { account: self.clone(), stage, lane: index, bytes }
-            })
-        })
+        self.admits(stage, 0, bytes).then(|| self.count(stage, bytes))
     }
 
-    /// An empty reservation in the reserve, while the tenant has little there. It is for a chunk that is probably small.
-    pub(crate) fn empty_in_reserve(&self) -> Option<Reservation> {
-        let (lane, share) = self.lane(RESERVE);
-        let is_spare = share.used() < lane.capacity() / 8 && lane.used() < lane.capacity() / 2;
-        is_spare.then(|| Reservation { account: self.clone(), stage: Stage::Response, lane: RESERVE, bytes: 0 })
-    }
-
-    /// Reserves for something that a request can do without, while the stage is less than half full.
+    /// Reserves for something that a request can do without, while half of the pool is free.
     pub fn try_reserve_spare(&self, stage: Stage, bytes: usize) -> Option<Reservation> {
-        let (lane, _) = self.lane(stage as usize);
-        if lane.used() + bytes < lane.capacity() / 2 { self.try_reserve(stage, bytes) } else { None }
+        let pool = self.pool();
+        if pool.used_bytes() + bytes < pool.capacity_bytes() / 2 { self.try_reserve(stage, bytes) } else { None }
+    }
+
+    fn admits(&self, stage: Stage, from: usize, to: usize) -> bool {
+        to <= from || self.is_within_reserve(stage, to - from) || self.fits(stage, from, to)
+    }
+
+    fn refuse(&self) -> NoRoom {
+        self.pool().was_short.store(true, Relaxed);
+        NoRoom::Busy
     }
 
     /// Reserves for a request that can still be refused. It waits for at most half of the time to the deadline.
@@ -122,7 +125,7 @@ impl Account {
             return Ok(reservation);
         }
         let limit = WAIT_MAX.min(deadline.saturating_duration_since(Instant::now()) / 2);
-        Box::pin(timeout(limit, self.wait_for(stage, bytes))).await.map_err(|_| NoRoom::Busy)
+        Box::pin(timeout(limit, self.wait_for(stage, bytes))).await.map_err(|_| self.refuse())
     }
 
     /// Reserves for a response that has begun, however long that takes. Cancel-safe.
@@ -130,35 +133,18 @@ impl Account {
         if let Some(reservation) = self.try_reserve(stage, bytes) {
             return reservation;
         }
-        let index = self.pool().lane_for(stage, bytes);
-        let (lane, share) = self.lane(index);
-        self.wait_for_readers(lane.add_in_turn(share, bytes)).await;
-        Reservation { account: self.clone(), stage, lane: index, bytes }
+        self.pool().enqueue(self, stage, bytes).await.expect("a waiter stays until it is granted")
     }
 
-    /// Waits for something that unread responses can hold up, and disconnects stalled clients meanwhile.
+    /// Waits for something that unread responses can hold up, so that stalled clients are evicted meanwhile.
     pub async fn wait_for_readers<T>(&self, wanted: impl Future<Output = T>) -> T {
         let mut wanted = pin!(wanted);
         loop {
-            match timeout(SEARCH_EVERY, &mut wanted).await {
+            match timeout(REPORT_EVERY, &mut wanted).await {
                 Ok(value) => return value,
-                Err(_) => self.pool().stalls.disconnect(),
+                Err(_) => self.pool().was_short.store(true, Relaxed),
             }
         }
-    }
-}
-
-/// A request that counts among its tenant's open ones.
-pub struct OpenRequest {
-    /// The tenant's account.
-    pub account: Account,
-    /// The number of its other requests when this one began.
-    pub others: usize,
-}
-
-impl Drop for OpenRequest {
-    fn drop(&mut self) {
-        self.account.0.open_requests.fetch_sub(1, Relaxed);
     }
 }
 
@@ -167,7 +153,6 @@ impl Drop for OpenRequest {
 pub struct Reservation {
     account: Account,
     stage: Stage,
-    lane: usize,
     bytes: usize,
 }
 
@@ -184,23 +169,27 @@ impl Reservation {
 
     /// Sets the size to that of data that exists, even beyond the capacity.
     pub fn resize(&mut self, bytes: usize) {
-        if self.lane == RESERVE && self.bytes > 0 && bytes > SMALL_BYTES_MAX {
-            *self = self.account.empty(self.stage);
+        if bytes == self.bytes {
+            return;
         }
-        // An oversized reservation that shrinks lets the next one in.
-        if self.lane > RESERVE
-            && (1..self.bytes).contains(&bytes)
-            && let Some(smaller) = self.account.try_reserve(self.stage, bytes)
-        {
-            *self = smaller;
+        let change = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
+        let Account { connection, tenant } = &self.account;
+        let held = connection.usage[self.stage].fetch_add(change, SeqCst);
+        if self.stage != Stage::Open {
+            for (usage, bytes_max) in connection.pool.modest_usage.iter().zip(MODEST_BYTES_MAX) {
+                let if_modest = |bytes: usize| if bytes <= bytes_max { bytes } else { 0 };
+                usage[self.stage].fetch_add(if_modest(held.wrapping_add(change)).wrapping_sub(if_modest(held)), SeqCst);
+            }
         }
-        let (lane, share) = self.account.lane(self.lane);
-        if bytes > self.bytes {
-            lane.add(share, bytes - self.bytes);
-        } else if bytes < self.bytes {
-            lane.release(share, self.bytes - bytes);
+        if let Some(tenant) = tenant {
+            tenant.usage[self.stage].fetch_add(change, SeqCst);
         }
-        self.bytes = bytes;
+        let before = connection.pool.usage[self.stage].fetch_add(change, SeqCst);
+
+        // Small releases add up first: a busy client must not pay for a scan of another's waiters with each request.
+        if before.wrapping_add(change).div_ceil(SMALL_BYTES_MAX) < before.div_ceil(SMALL_BYTES_MAX) {
+            connection.pool.grant();
+        }
     }
 
     /// Grows to at least this size, without waiting.
@@ -208,17 +197,10 @@ impl Reservation {
     /// # Errors
     /// When there is no room. The size is then unchanged.
     pub fn try_grow_to(&mut self, bytes: usize) -> Result<(), NoRoom> {
-        let (lane, share) = self.account.lane(self.lane);
-        if bytes <= self.bytes {
-            return Ok(());
+        if !self.account.admits(self.stage, self.bytes, bytes) {
+            return Err(self.account.refuse());
         }
-        if self.bytes == 0 || self.lane == RESERVE || self.lane < self.account.pool().lane_for(self.stage, bytes) {
-            *self = self.account.try_reserve(self.stage, bytes).ok_or(NoRoom::Busy)?;
-        } else if lane.fits(share, self.bytes, bytes) {
-            self.resize(bytes);
-        } else {
-            return Err(NoRoom::Busy);
-        }
+        self.resize(bytes.max(self.bytes));
         Ok(())
     }
 
@@ -230,15 +212,8 @@ impl Reservation {
     pub async fn add_made<T>(&mut self, deadline: Instant, make: impl Fn() -> (T, usize)) -> Result<T, NoRoom> {
         let bytes = {
             let (value, bytes) = make();
-            let account = &self.account;
-            if account.0.is_limited && account.pool().is_under_pressure() && bytes > account.request_bytes_max() {
-                return Err(NoRoom::Busy);
-            }
-            if self.bytes > 0 {
+            if self.bytes > 0 || self.account.admits(self.stage, 0, bytes) {
                 self.resize(self.bytes + bytes);
-                return Ok(value);
-            }
-            if self.try_grow_to(bytes).is_ok() {
                 return Ok(value);
             }
             bytes

@@ -6,16 +6,22 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
 use http_body::{Body, Frame, SizeHint};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
 
-use crate::stalls::{Connection, Progress};
+use crate::connection::Progress;
 use crate::{Account, Reservation, Stage};
 
 /// So much of a response is not counted: it is no more than what its stream takes anyway.
 pub const UNCOUNTED_BYTES_MAX: usize = 16 << 10;
-/// The room that a chunk of unknown size waits for: a large object.
-const CHUNK_BYTES: usize = 1 << 20;
+/// A chunk has no size before it is made. The first one waits for the room of a list's chunk.
+const FIRST_CHUNK_BYTES: usize = 256 << 10;
+/// A later one waits for this many times the last one's size. So long responses leave room for short ones, and for small events.
+const CHUNK_GROWTH: usize = 4;
+/// The most that it waits for: the largest object or message.
+const CHUNK_BYTES_MAX: usize = 2 << 20;
 /// A chunk is handed to the server in pieces, each of which shows that the client reads.
 const PIECE_BYTES: usize = 64 << 10;
 
@@ -24,15 +30,14 @@ pub struct Delivery<B> {
     body: B,
     account: Account,
     waits_for_room: bool,
-    waiting: Option<BoxFuture<'static, Reservation>>,
-    /// What covers the first chunk until that has room.
+    waiting: Option<oneshot::Receiver<Reservation>>,
+    /// Covers the first chunk, if that is made already.
     work: Option<Reservation>,
-    connection: Connection,
-    progress: Option<Arc<Progress>>,
+    progress: Option<Arc<Mutex<Progress>>>,
     piece_bytes: usize,
     made_bytes: usize,
-    /// Whether the body has had nothing to send since its last large chunk, as most watches. It then need not wait behind lists.
-    is_quiet: bool,
+    /// The room that the next chunk waits for.
+    expected_bytes: usize,
     /// The rest of the current chunk.
     rest: Option<(Bytes, Arc<Reservation>)>,
 }
@@ -41,7 +46,7 @@ impl<B> Delivery<B> {
     /// Polls a body only when there is room for a chunk. If its handler has made the first chunk already, `work` covers that.
     pub fn paced(body: B, work: Reservation) -> Self {
         let counted = Self::counted(body, work.account().clone());
-        Self { waits_for_room: true, work: Some(work), ..counted }
+        Self { waits_for_room: true, work: (work.bytes() > 0).then_some(work), ..counted }
     }
 
     /// Counts a body that converts the chunks of a paced one, and so must not wait itself.
@@ -52,11 +57,10 @@ impl<B> Delivery<B> {
             waits_for_room: false,
             waiting: None,
             work: None,
-            connection: Connection::default(),
             progress: None,
             piece_bytes: PIECE_BYTES,
             made_bytes: 0,
-            is_quiet: false,
+            expected_bytes: FIRST_CHUNK_BYTES,
             rest: None,
         }
     }
@@ -67,18 +71,17 @@ impl<B> Delivery<B> {
         Self { piece_bytes: usize::MAX, ..self }
     }
 
-    /// Names the connection to close if the client stalls.
-    pub fn set_connection(&mut self, connection: &Connection) {
-        self.connection = connection.clone();
-    }
-
     fn next_piece(&mut self) -> Option<Bytes> {
         let (mut rest, chunk) = self.rest.take()?;
         let bytes = rest.split_to(rest.len().min(self.piece_bytes));
         self.rest = (!rest.is_empty()).then(|| (rest, chunk.clone()));
-        let progress =
-            self.progress.get_or_insert_with(|| self.account.pool().stalls.register(self.connection.clone()));
-        progress.offer_piece();
+        let progress = self.progress.get_or_insert_with(|| self.account.connection.add_response());
+        let mut state = progress.lock();
+        if state.unread_pieces == 0 {
+            state.read_at = Instant::now();
+        }
+        state.busy_since.get_or_insert_with(Instant::now);
+        state.unread_pieces += 1;
         Some(Bytes::from_owner(Piece { bytes, progress: progress.clone(), _chunk: chunk }))
     }
 }
@@ -89,24 +92,19 @@ impl<B: Body<Data = Bytes> + Unpin> Delivery<B> {
         let waiting = match &mut self.waiting {
             Some(waiting) => waiting,
             None => {
-                let (lane, share) = self.account.lane(Stage::Response as usize);
-                let unknown = CHUNK_BYTES.min(lane.capacity() / 2);
-                let bytes = self.body.size_hint().exact().map_or(unknown, |bytes| bytes as usize);
-                if !self.waits_for_room || (bytes <= unknown && lane.is_open(share, bytes)) {
+                if !self.waits_for_room || self.work.is_some() || self.body.is_end_stream() {
+                    return Poll::Ready(self.work.take());
+                }
+                let bytes = self.body.size_hint().exact().map_or(self.expected_bytes, |bytes| bytes as usize);
+                if self.account.fits(Stage::Work, 0, bytes) {
                     return Poll::Ready(None);
                 }
-                if self.is_quiet
-                    && let Some(room) = self.account.empty_in_reserve()
-                {
-                    return Poll::Ready(Some(room));
-                }
-                let account = self.account.clone();
-                self.waiting.insert(async move { account.wait_for(Stage::Response, bytes).await }.boxed())
+                self.waiting.insert(self.account.pool().enqueue(&self.account, Stage::Work, bytes))
             }
         };
         let room = ready!(waiting.poll_unpin(context));
         self.waiting = None;
-        Poll::Ready(Some(room))
+        Poll::Ready(room.ok())
     }
 }
 
@@ -118,22 +116,23 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Delivery<B> {
         let this = self.get_mut();
         if this.rest.is_none() {
             let room = ready!(this.poll_room(context));
-            this.work = None;
             let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(context) else {
-                this.is_quiet = true;
-                this.progress.iter().for_each(|progress| progress.set_idle());
+                if this.made_bytes == 0 {
+                    this.expected_bytes = UNCOUNTED_BYTES_MAX;
+                }
+                this.progress.iter().for_each(|progress| progress.lock().busy_since = None);
                 return Poll::Pending;
             };
             let chunk = match frame {
                 Some(Ok(frame)) if frame.is_data() => frame.into_data().unwrap_or_default(),
                 other => return Poll::Ready(other),
             };
-            this.is_quiet &= chunk.len() <= PIECE_BYTES;
+            this.expected_bytes = (chunk.len() * CHUNK_GROWTH).clamp(UNCOUNTED_BYTES_MAX, CHUNK_BYTES_MAX);
             this.made_bytes = this.made_bytes.saturating_add(chunk.len());
             if this.made_bytes <= UNCOUNTED_BYTES_MAX {
                 return Poll::Ready(Some(Ok(Frame::data(chunk))));
             }
-            let mut room = room.unwrap_or_else(|| this.account.empty(Stage::Response));
+            let mut room = room.unwrap_or_else(|| this.account.empty(Stage::Work));
             room.resize(chunk.len());
             this.rest = Some((chunk, Arc::new(room)));
         }
@@ -153,7 +152,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Delivery<B> {
 /// A piece that the server has not written yet. The last piece of a chunk releases its reservation.
 struct Piece {
     bytes: Bytes,
-    progress: Arc<Progress>,
+    progress: Arc<Mutex<Progress>>,
     _chunk: Arc<Reservation>,
 }
 
@@ -165,6 +164,8 @@ impl AsRef<[u8]> for Piece {
 
 impl Drop for Piece {
     fn drop(&mut self) {
-        self.progress.take_piece();
+        let mut progress = self.progress.lock();
+        progress.unread_pieces -= 1;
+        progress.read_at = Instant::now();
     }
 }

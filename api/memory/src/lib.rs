@@ -1,23 +1,29 @@
-//! The memory of requests: one [`Pool`] that REST, `trireme.v1` and etcd's API reserve from before they allocate.
+//! The memory of clients: one [`Pool`] that REST, `trireme.v1` and etcd's API reserve from before they allocate.
 //!
-//! Each tenant has an [`Account`]. A request takes a [`Reservation`] for each [`Stage`] that it passes, and its response is a
-//! [`Delivery`]. What a thread allocates and frees without awaiting is not reserved: the number of threads bounds it.
+//! 1. A client may take three quarters of what the others leave. So nobody waits while there is memory, and the client that
+//!    holds most waits first: `admission.rs`.
+//! 2. When that does not help, the connections that hold most are closed: `eviction.rs`.
+//!
+//! Each connection has an [`Account`], from which its requests take [`Reservation`]s. A response is a [`Delivery`].
+//! What a thread allocates and frees without awaiting is not reserved: the number of threads bounds it.
 
 mod account;
+mod admission;
 mod body;
+mod connection;
 mod delivery;
-mod lane;
+mod eviction;
 mod old_versions;
 mod operations;
 mod pool;
-mod stalls;
 #[cfg(test)]
 mod tests;
 
-pub use account::{Account, NoRoom, OpenRequest, Reservation, SMALL_BYTES_MAX};
+pub use account::{Account, NoRoom, Reservation, STREAM_BYTES};
+pub use admission::Stage;
 pub use body::BodyError;
 pub use delivery::{Delivery, UNCOUNTED_BYTES_MAX};
+pub use eviction::{HeapLevel, Shortage};
 pub use old_versions::PastError;
 pub use operations::count_operations;
-pub use pool::{Pool, Stage};
-pub use stalls::Connection;
+pub use pool::{Pool, PoolSize, Tenant};

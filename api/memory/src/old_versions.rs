@@ -4,7 +4,6 @@ use std::time::Instant;
 
 use raft_state::store::{BoxFuture, DiskReadLimit, DiskReadPermit, PastRead, PastState, ReadError, Store};
 
-use crate::pool::PRESSURE_DIVISOR;
 use crate::{Account, NoRoom, Reservation, Stage};
 
 /// What one read from disk takes: a page of 1 MiB, and the value that ends it.
@@ -42,12 +41,10 @@ impl Reservation {
                 self.try_grow_to(wanted).map_err(PastError::NoRoom)?;
             } else {
                 self.resize(0);
-                self = account.reserve(Stage::Selection, wanted, deadline).await.map_err(PastError::NoRoom)?;
+                self = account.reserve(Stage::Data, wanted, deadline).await.map_err(PastError::NoRoom)?;
             }
-            let (most, refusal) = match account.pool().is_under_pressure() {
-                true => (account.request_bytes_max() / PRESSURE_DIVISOR, NoRoom::Busy),
-                false => (account.request_bytes_max(), NoRoom::TooLarge),
-            };
+            let most = account.request_bytes_max().min(account.pool().capacity_bytes() / 2);
+            let refusal = if most < account.request_bytes_max() { NoRoom::Busy } else { NoRoom::TooLarge };
             let most = most.checked_sub(held_bytes).ok_or(PastError::NoRoom(refusal))?.min(read.bytes_max);
             bytes_max = bytes_max.min(most);
 
@@ -71,7 +68,7 @@ impl Reservation {
 
 impl DiskReadLimit for Account {
     fn reserve(&self) -> BoxFuture<'_, Box<dyn DiskReadPermit>> {
-        Box::pin(async { Box::new(self.wait_for(Stage::Selection, PAGE_BYTES).await) as _ })
+        Box::pin(async { Box::new(self.wait_for(Stage::Data, PAGE_BYTES).await) as _ })
     }
 }
 

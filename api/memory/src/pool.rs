@@ -1,123 +1,137 @@
-//! The pool: a lane for each stage of a request, and a reserve for small requests.
-//!
-//! A reservation of more than half its lane would shut out all others. It takes the stage's second lane, where it is alone.
+//! The pool: its size, its connections and tenants, and the requests that wait.
 
-use std::collections::HashMap;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
-use crate::account::{Account, Tenant};
-use crate::lane::Lane;
-use crate::stalls::Stalls;
+use crate::admission::Usage;
+use crate::connection::Connection;
+use crate::{Account, Reservation, Shortage, Stage};
 
-/// The stages of a request. A request waits for a stage only while it holds earlier ones, so requests cannot deadlock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
-    /// A body as it arrives. Nothing waits for this stage: over HTTP/2 an unread body arrives too, and blocks its connection.
-    Body,
-    /// What a list, a range or a watch keeps until the client has read it: pointers, old versions, a compressor.
-    Selection,
-    /// What a handler works on: decoded objects, a command, a response that is made in one piece.
-    Work,
-    /// Bytes of a response that the client has not taken.
-    Response,
-}
-
-/// The lane of small reservations, after those of the stages.
-pub(crate) const RESERVE: usize = 4;
-/// Each lane's part of the pool.
-const LANE_PERCENTS: [usize; 5] = [20, 25, 25, 20, 10];
-/// The second lanes of the stages follow. They have no capacity.
-const OVERSIZED: usize = RESERVE + 1;
-pub(crate) const LANES: usize = OVERSIZED + RESERVE;
 /// The size of a pool until its master's memory is known: that of a master with 16 GiB.
 const DEFAULT_BYTES: usize = 4 << 30;
-/// Under pressure, the stages get this fraction of their lanes.
-pub(crate) const PRESSURE_DIVISOR: usize = 4;
 
-/// The memory of all requests of one process.
+/// The limits of a pool.
+#[derive(Clone, Copy, Debug)]
+pub struct PoolSize {
+    /// The size beside a full store. The limits of a single request follow from it, so that they do not change with the load.
+    pub nominal_bytes: usize,
+    /// What clients may hold now.
+    pub capacity_bytes: usize,
+    /// The connections for which the process has file descriptors.
+    pub connections_max: usize,
+}
+
+impl PoolSize {
+    /// A fixed size.
+    pub fn of(bytes: usize) -> Self {
+        Self { nominal_bytes: bytes, capacity_bytes: bytes, connections_max: usize::MAX }
+    }
+}
+
+/// The connections of one identity, which share a limit.
+pub struct Tenant {
+    pub(crate) usage: Usage,
+    pub(crate) is_node: bool,
+    /// Its open requests and watches, which the Kubernetes API counts and limits.
+    pub open_requests: AtomicUsize,
+}
+
+struct Waiter {
+    account: Account,
+    stage: Stage,
+    bytes: usize,
+    granted: oneshot::Sender<Reservation>,
+}
+
+/// The memory of all clients of one process.
 pub struct Pool {
-    pub(crate) lanes: [Lane; LANES],
-    pub(crate) stalls: Stalls,
-    capacity: AtomicUsize,
-    is_under_pressure: AtomicBool,
+    pub(crate) usage: Usage,
+    /// The part of the data and work that modest connections hold, for each of their sizes.
+    pub(crate) modest_usage: [Usage; 2],
+    nominal_bytes: AtomicUsize,
+    capacity_bytes: AtomicUsize,
+    pub(crate) connections_max: AtomicUsize,
+    /// The clients' connections, oldest first.
+    pub(crate) connections: Mutex<BTreeMap<u64, Weak<Connection>>>,
+    pub(crate) next_connection: AtomicU64,
     tenants: Mutex<HashMap<Box<str>, Weak<Tenant>>>,
+    waiters: Mutex<Vec<Waiter>>,
+    /// Whether there are waiters, so that a release need not lock them.
+    pub(crate) has_waiters: AtomicBool,
+    /// Whether a request was refused, or held up by readers, since the last [`Pool::relieve`].
+    pub(crate) was_short: AtomicBool,
+    /// Held while connections are chosen for closing.
+    pub(crate) evicting: Mutex<()>,
+    pub(crate) shortage: Mutex<Option<Shortage>>,
 }
 
 impl Default for Pool {
     fn default() -> Self {
-        let pool = Self {
-            lanes: Default::default(),
-            stalls: Stalls::default(),
-            capacity: 0.into(),
-            is_under_pressure: false.into(),
+        Self {
+            usage: Usage::default(),
+            modest_usage: Default::default(),
+            nominal_bytes: DEFAULT_BYTES.into(),
+            capacity_bytes: DEFAULT_BYTES.into(),
+            connections_max: usize::MAX.into(),
+            connections: Mutex::default(),
+            next_connection: 0.into(),
             tenants: Mutex::default(),
-        };
-        pool.resize(DEFAULT_BYTES, false);
-        pool
+            waiters: Mutex::default(),
+            has_waiters: false.into(),
+            was_short: false.into(),
+            evicting: Mutex::default(),
+            shortage: Mutex::default(),
+        }
     }
 }
 
 impl Pool {
-    /// Sets the size. Under pressure, which is when the process nears its memory limit, large requests get less of it.
-    pub fn resize(&self, bytes: usize, is_under_pressure: bool) {
-        self.capacity.store(bytes, Relaxed);
-        self.is_under_pressure.store(is_under_pressure, Relaxed);
-        for (index, (lane, percent)) in self.lanes.iter().zip(LANE_PERCENTS).enumerate() {
-            let divisor = if is_under_pressure && index != RESERVE { PRESSURE_DIVISOR } else { 1 };
-            lane.set_capacity(bytes / 100 * percent / divisor);
-        }
-        if is_under_pressure {
-            self.stalls.disconnect();
-        }
+    /// Sets the limits.
+    pub fn resize(&self, size: PoolSize) {
+        self.nominal_bytes.store(size.nominal_bytes, Relaxed);
+        self.capacity_bytes.store(size.capacity_bytes, SeqCst);
+        self.connections_max.store(size.connections_max, Relaxed);
+        self.grant();
     }
 
-    /// The lane for a reservation that is not small.
-    pub(crate) fn lane_for(&self, stage: Stage, bytes: usize) -> usize {
-        let index = stage as usize;
-        if stage == Stage::Body && !self.is_under_pressure() {
-            // Bodies cannot wait, so they may use what the other stages do not.
-            let used_by_others = self.used_bytes().saturating_sub(self.lanes[index].used());
-            let own = self.capacity_bytes() / 100 * LANE_PERCENTS[index];
-            self.lanes[index].set_capacity(own.max(self.capacity_bytes().saturating_sub(used_by_others)));
-        }
-        if bytes > self.lanes[index].capacity() / 2 { OVERSIZED + index } else { index }
+    /// The size beside a full store.
+    pub fn nominal_bytes(&self) -> usize {
+        self.nominal_bytes.load(Relaxed)
     }
 
-    /// Disconnects the client that has been reading one response for the longest time, if that is a while. It is the last resort
-    /// before the process is killed: a long list keeps every version that is replaced meanwhile.
-    pub fn disconnect_slowest(&self) -> bool {
-        self.stalls.disconnect_slowest()
-    }
-
-    /// The size without pressure.
+    /// What clients may hold now.
     pub fn capacity_bytes(&self) -> usize {
-        self.capacity.load(Relaxed)
+        self.capacity_bytes.load(SeqCst)
     }
 
     /// The sum of all reservations.
     pub fn used_bytes(&self) -> usize {
-        self.lanes.iter().map(Lane::used).sum()
+        self.usage.total()
     }
 
-    /// Whether the process nears its memory limit.
-    pub fn is_under_pressure(&self) -> bool {
-        self.is_under_pressure.load(Relaxed)
+    /// The account of a client's new connection. Its server must close the connection when [`Account::evicted`] returns.
+    pub fn connect(self: &Arc<Self>, address: Option<IpAddr>) -> Account {
+        let connection = Connection::of_client(self.clone(), address);
+        self.close_leaks();
+        Account { connection, tenant: None }
     }
 
-    /// A new account without a limit of its own.
+    /// A new account for calls from within this process. It is never evicted.
     pub fn account(self: &Arc<Self>) -> Account {
-        Account(Tenant::new(self.clone(), usize::MAX))
+        Account { connection: Arc::new(Connection::new(self.clone(), None)), tenant: None }
     }
 
-    /// The account of the tenant with this name, which holds at most `bytes_max` in each stage.
-    pub fn account_of(self: &Arc<Self>, name: &str, bytes_max: usize) -> Account {
+    /// The tenant with this name. A node has a reserve for its heartbeats.
+    pub fn tenant(&self, name: &str, is_node: bool) -> Arc<Tenant> {
         let mut tenants = self.tenants.lock();
         if let Some(tenant) = tenants.get(name).and_then(Weak::upgrade) {
-            return Account(tenant);
+            return tenant;
         }
         // Cleaning only before the table would grow costs a constant for each insertion.
         if tenants.len() == tenants.capacity() {
@@ -125,8 +139,43 @@ impl Pool {
             let live = tenants.len();
             tenants.reserve(live);
         }
-        let tenant = Tenant::new(self.clone(), bytes_max);
+        let tenant = Arc::new(Tenant { usage: Usage::default(), is_node, open_requests: 0.into() });
         tenants.insert(name.into(), Arc::downgrade(&tenant));
-        Account(tenant)
+        tenant
+    }
+
+    /// Queues a reservation until it fits. Dropping the receiver leaves the queue.
+    pub(crate) fn enqueue(&self, account: &Account, stage: Stage, bytes: usize) -> oneshot::Receiver<Reservation> {
+        let (granted, grant) = oneshot::channel();
+        {
+            let mut waiters = self.waiters.lock();
+            waiters.push(Waiter { account: account.clone(), stage, bytes, granted });
+            self.has_waiters.store(true, SeqCst);
+        }
+        // Memory may have been released since the caller looked.
+        if account.fits(stage, 0, bytes) {
+            self.grant();
+        }
+        grant
+    }
+
+    /// Grants every waiting reservation that fits, oldest first. One that does not fit holds up no other.
+    pub(crate) fn grant(&self) {
+        if !self.has_waiters.load(SeqCst) {
+            return;
+        }
+        let mut grants = Vec::new();
+        {
+            let mut waiters = self.waiters.lock();
+            let leaves = |it: &mut Waiter| it.granted.is_closed() || it.account.fits(it.stage, 0, it.bytes);
+            for Waiter { account, stage, bytes, granted } in waiters.extract_if(.., leaves) {
+                grants.push((account.count(stage, if granted.is_closed() { 0 } else { bytes }), granted));
+            }
+            self.has_waiters.store(!waiters.is_empty(), SeqCst);
+        }
+        // Outside the lock, because the reservation of a waiter that has left is released here.
+        for (reservation, granted) in grants {
+            drop(granted.send(reservation));
+        }
     }
 }

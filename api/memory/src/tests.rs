@@ -11,14 +11,13 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use tokio::time::{sleep, timeout};
 
-use crate::{Account, BodyError, Connection, Delivery, NoRoom, Pool, Reservation, Stage};
+use crate::{Account, BodyError, Delivery, HeapLevel, NoRoom, Pool, PoolSize, Reservation, STREAM_BYTES, Stage};
 
 const MIB: usize = 1 << 20;
 
-/// Its lanes have as many MiB as percents.
 fn pool() -> Arc<Pool> {
     let pool = Arc::<Pool>::default();
-    pool.resize(100 * MIB, false);
+    pool.resize(PoolSize::of(100 * MIB));
     pool
 }
 
@@ -31,13 +30,87 @@ fn body(chunks: usize) -> impl http_body::Body<Data = Bytes, Error = Infallible>
     StreamBody::new(stream::iter((0..chunks).map(move |_| Ok(Frame::data(chunk.clone())))))
 }
 
+fn is_evicted(account: &Account) -> bool {
+    account.evicted().now_or_never().is_some()
+}
+
 #[test]
-fn a_tenant_leaves_room_for_others_and_for_small_requests() {
+fn a_connection_leaves_room_for_others_and_for_small_requests() {
     let pool = pool();
-    let accounts = [pool.account(), pool.account(), pool.account(), pool.account(), pool.account()];
-    let held = accounts.each_ref().map(|account| fill(account, Stage::Response));
-    assert_eq!(held.each_ref().map(Vec::len), [15, 3, 1, 1, 0]);
-    assert!(accounts.iter().all(|account| account.try_reserve(Stage::Response, 1000).is_some()));
+    let accounts = [(); 8].map(|()| pool.account());
+    let held = accounts.each_ref().map(|account| fill(account, Stage::Work));
+    assert_eq!(held.each_ref().map(Vec::len), [75, 18, 5, 2, 2, 2, 1, 0]);
+    assert!(accounts.iter().all(|account| account.try_reserve(Stage::Work, 1000).is_some()));
+}
+
+#[test]
+fn a_tenant_leaves_room_however_many_connections_it_has() {
+    let pool = pool();
+    let fill_one = |name| fill(&pool.account().with_tenant(pool.tenant(name, false)), Stage::Work);
+    let held: Vec<_> = (0..50).flat_map(|_| fill_one("shop")).collect();
+    assert_eq!((held.len(), fill_one("other").len()), (80, 11));
+}
+
+#[test]
+fn writes_that_wait_for_a_webhook_leave_room_for_modest_ones() {
+    let pool = pool();
+    let write = |bytes| {
+        let account = pool.account();
+        account.try_reserve(Stage::Data, bytes).map(|body| (body, account.try_reserve(Stage::Work, 5 * bytes)))
+    };
+    let _hung: Vec<_> = std::iter::from_fn(|| write(900_000)).collect();
+    assert!(matches!(write(200_000), Some((_, Some(_)))));
+}
+
+#[test]
+fn heartbeats_pass_an_overdrawn_pool() {
+    let pool = pool();
+    let _held: Vec<_> = (0..1000).map(|_| pool.account().count(Stage::Work, 200_000)).collect();
+    for (name, is_node, bytes, expected) in
+        [("a", false, 20_000, true), ("a", false, 300_000, false), ("n", true, 300_000, true)]
+    {
+        let account = pool.account().with_tenant(pool.tenant(name, is_node));
+        assert_eq!(account.try_reserve(Stage::Work, bytes).is_some(), expected, "{name}, {bytes}");
+    }
+}
+
+#[test]
+fn a_leak_of_watches_is_refused_and_closed_when_the_pool_shrinks() {
+    let pool = pool();
+    let [leaker, bystander] = [(); 2].map(|()| pool.connect(Some([10, 0, 0, 1].into())));
+    leaker.set_user("jane");
+    let _leaked: Vec<_> = std::iter::from_fn(|| leaker.open(STREAM_BYTES).ok()).collect();
+    pool.relieve(HeapLevel::Normal);
+    assert_eq!(pool.shortage().unwrap().client, "jane at 10.0.0.1");
+    assert!(bystander.open(STREAM_BYTES).is_ok() && !is_evicted(&leaker));
+
+    pool.resize(PoolSize::of(80 * MIB));
+    pool.relieve(HeapLevel::Normal);
+    assert!(is_evicted(&leaker) && !is_evicted(&bystander));
+}
+
+#[test]
+fn a_leak_of_connections_spares_others_of_the_same_client() {
+    for connections_max in [usize::MAX, 500] {
+        let pool = pool();
+        pool.resize(PoolSize { connections_max, ..PoolSize::of(100 * MIB) });
+        let watching = |count: usize| pool.connect(None).open(count * STREAM_BYTES).unwrap();
+        let mut healthy = vec![watching(1), watching(500)];
+        let mut leaked = Vec::new();
+        for number in 0..3000 {
+            leaked.push(watching(1));
+            leaked.retain(|it| !is_evicted(it.account()));
+            assert!(pool.used_bytes() < 90 * MIB && leaked.len() < connections_max);
+            if number % 200 == 0 {
+                let in_use = watching(1);
+                (0..20).for_each(|_| drop(in_use.account().for_request()));
+                healthy.push(in_use);
+            }
+        }
+        assert!(!healthy.iter().any(|it| is_evicted(it.account())));
+        drop((healthy, leaked));
+        assert_eq!(pool.used_bytes(), 0);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -54,67 +127,51 @@ async fn a_request_waits_for_room_and_then_is_refused() {
 }
 
 #[tokio::test]
-async fn a_busy_tenant_does_not_starve_a_large_request() {
-    let pool = pool();
-    let (busy, other) = (pool.account(), pool.account());
-    let mut held = fill(&busy, Stage::Work);
-    let mut large = pin!(other.wait_for(Stage::Work, 12 * MIB));
-    while poll!(&mut large).is_pending() {
-        assert!(busy.wait_for(Stage::Work, MIB).now_or_never().is_none());
-        held.pop();
-    }
-    assert_eq!(held.len(), 13);
+async fn a_request_that_fits_passes_one_that_does_not() {
+    let account = pool().account();
+    let _in_a_webhook = account.count(Stage::Work, 70 * MIB);
+    let mut large = pin!(account.wait_for(Stage::Work, 12 * MIB));
+    assert!(poll!(&mut large).is_pending());
+    assert!(account.wait_for(Stage::Work, MIB).now_or_never().is_some());
 }
 
 #[tokio::test]
 async fn a_body_without_room_is_discarded_to_its_end() {
     let account = pool().account();
-    let held = fill(&account, Stage::Body);
-    assert_eq!(held.len(), 75, "bodies use the idle stages");
+    let held = fill(&account, Stage::Data);
     let mut sent = body(3);
-    let refused = account.empty(Stage::Body).read_body(&mut sent, 3 * MIB).await;
+    let refused = account.empty(Stage::Data).read_body(&mut sent, 3 * MIB).await;
     assert_eq!(refused, Err(BodyError::NoRoom(NoRoom::Busy)));
     assert!(sent.frame().await.is_none());
 
     drop(held);
-    let larger_than_its_lane = account.empty(Stage::Body).read_body(body(60), 60 * MIB).await;
-    assert_eq!(larger_than_its_lane.map(|read| read.len()), Ok(60 * MIB));
+    let larger_than_its_share = account.empty(Stage::Data).read_body(body(80), 80 * MIB).await;
+    assert_eq!(larger_than_its_share.map(|read| read.len()), Ok(80 * MIB));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stalled_client_is_disconnected_only_when_others_wait() {
-    let account = pool().account();
-    let open = || {
-        let connection = Connection::default();
-        let mut delivery = Delivery::paced(body(100), account.empty(Stage::Work));
-        delivery.set_connection(&connection);
-        (delivery, connection)
-    };
-    let (mut stalled, stalled_connection) = open();
-    let (mut slow, slow_connection) = open();
-    let _unread = stalled.frame().await;
+async fn a_stalled_client_is_evicted_only_when_it_makes_others_wait() {
+    let pool = pool();
+    let clients = [(); 3].map(|()| pool.connect(None));
+    let [mut large, mut small, mut slow] =
+        clients.each_ref().map(|it| Delivery::paced(body(100), it.empty(Stage::Work)));
+    let _unread = (large.frame().await, small.frame().await, fill(&clients[0], Stage::Work));
     tokio::spawn(async move {
         while let Some(_piece) = slow.frame().await {
             sleep(Duration::from_secs(9)).await;
         }
     });
-    assert!(timeout(Duration::from_secs(100), stalled_connection.stalled()).await.is_err());
+    sleep(Duration::from_secs(100)).await;
+    let evicted = |heap| {
+        pool.relieve(heap);
+        clients.each_ref().map(is_evicted)
+    };
+    assert_eq!(evicted(HeapLevel::Normal), [false; 3]);
 
-    let _held = fill(&account, Stage::Work);
-    assert!(timeout(Duration::from_secs(100), account.wait_for(Stage::Work, MIB)).await.is_err());
-    assert!(stalled_connection.stalled().now_or_never().is_some());
-    assert!(slow_connection.stalled().now_or_never().is_none());
-
-    while account.pool().disconnect_slowest() {}
-    assert!(slow_connection.stalled().now_or_never().is_some());
-}
-
-#[test]
-fn an_oversized_reservation_blocks_only_other_oversized_ones() {
-    let pool = pool();
-    let _held = pool.account().try_reserve(Stage::Work, 90 * MIB).unwrap();
-    assert!(pool.account().try_reserve(Stage::Work, 12 * MIB).is_some());
-    assert!(pool.account().try_reserve(Stage::Work, 13 * MIB).is_none());
+    let _waiting = pool.enqueue(&pool.account(), Stage::Work, 50 * MIB);
+    assert_eq!(evicted(HeapLevel::Normal), [true, false, false]);
+    assert_eq!(evicted(HeapLevel::High), [true, true, false]);
+    assert_eq!(evicted(HeapLevel::Critical), [true; 3]);
 }
 
 #[tokio::test]
@@ -125,7 +182,7 @@ async fn an_event_does_not_wait_behind_lists() {
     let mut watch = Delivery::paced(body, account.empty(Stage::Work));
     assert!(watch.frame().now_or_never().is_none());
 
-    let _lists = fill(&account, Stage::Response);
+    let _lists = fill(&account, Stage::Work);
     for _ in 0..100 {
         events.send(Ok(Frame::data(Bytes::from(vec![0; 1000])))).unwrap();
         assert!(watch.frame().now_or_never().is_some());
@@ -141,7 +198,7 @@ fn nested_operations_are_counted() {
 
 /// Requests of all sizes pass all stages, and some are cancelled on their way.
 #[tokio::test(start_paused = true)]
-async fn random_requests_all_end_within_the_capacity() {
+async fn random_requests_all_end_within_a_bound() {
     for seed in 1..=10_u64 {
         let mut state = seed;
         let mut below = |bound: usize| {
@@ -151,18 +208,20 @@ async fn random_requests_all_end_within_the_capacity() {
         let pool = pool();
         let mut requests = tokio::task::JoinSet::new();
         for _ in 0..200 {
-            let account = pool.account_of(&below(5).to_string(), 8 * MIB);
+            let account = pool.account().with_tenant(pool.tenant(&below(5).to_string(), false));
             let [selection, work] = [(); 2].map(|()| (10 * MIB) >> below(12));
+            let work = work.max(MIB);
             let chunks = below(4);
             let pause = Duration::from_millis(below(20) as u64);
             let is_cancelled = below(4) == 0;
             let limit = Duration::from_millis(if is_cancelled { below(500) as u64 } else { 3_600_000 });
             let request = async move {
-                let _selection = account.wait_for(Stage::Selection, selection).await;
+                let _selection = account.wait_for(Stage::Data, selection).await;
                 let mut response = Delivery::paced(body(chunks), account.wait_for(Stage::Work, work).await);
                 let mut received = 0;
                 while let Some(Ok(piece)) = response.frame().await {
-                    assert!(account.pool().lanes.iter().all(|lane| lane.used() <= lane.capacity()), "seed {seed}");
+                    // Data may exceed the pool by half of the work.
+                    assert!(account.pool().used_bytes() <= 150 * MIB, "seed {seed}");
                     sleep(pause).await;
                     received += piece.into_data().unwrap().len();
                 }

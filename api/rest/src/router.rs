@@ -74,7 +74,7 @@ async fn serve(api: Arc<Api>, moment: Option<&str>, path: &str, request: Request
     let compresses = api.config.gates.enabled(Gate::APIResponseCompression)
         && compression::accepts_gzip(text(request.headers(), header::ACCEPT_ENCODING));
     let indents = pretty::is_wanted(&request, path);
-    let recipient = Recipient { indents, compresses, connection: request.extensions().get().cloned() };
+    let recipient = Recipient { indents, compresses };
     let route = |identity, request| dispatch(api.clone(), identity, (moment, path), accept, request);
     let mut response = filters::apply(&api, path, request, route).await;
     if let Some(RefusalWarnings(warnings)) = response.extensions_mut().remove() {

@@ -6,13 +6,13 @@ use tikv_jemallocator::Jemalloc;
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
-/// The options of jemalloc, which reads them before `main`: one arena a processor instead of four, and free memory goes back to the
+/// The options of jemalloc, which reads them before `main`: free memory goes back to the
 /// system after two seconds, by a thread of jemalloc's. Three sizes would have slabs of one page, and bookkeeping of 3 % for them.
-/// Arenas are made when used. Without `narenas`, jemalloc prints a warning in a process that may not use every processor.
+/// Each arena keeps free space of its own, so there are four on any host: as many as the processors that writes can use.
 #[expect(unsafe_code, reason = "the name under which jemalloc looks for its options")]
 #[cfg_attr(feature = "one-allocator", unsafe(export_name = "malloc_conf"))]
 #[cfg_attr(not(feature = "one-allocator"), unsafe(export_name = "_rjem_malloc_conf"))]
-static MALLOC_CONF: &[u8] = b"background_thread:true,percpu_arena:percpu,narenas:1024,dirty_decay_ms:2000,muzzy_decay_ms:0,slab_sizes:1024-1024:8|2048-2048:8|4096-4096:8\0";
+static MALLOC_CONF: &[u8] = b"background_thread:true,narenas:4,dirty_decay_ms:2000,muzzy_decay_ms:0,slab_sizes:1024-1024:8|2048-2048:8|4096-4096:8\0";
 
 /// Makes jemalloc give back its free pages without delay.
 #[expect(unsafe_code, reason = "jemalloc has only a C interface for it")]

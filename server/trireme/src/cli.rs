@@ -157,7 +157,10 @@ pub fn run() -> Result<()> {
 }
 
 fn block_on(command: impl Future<Output = Result<()>>) -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(trireme_process::memory_limit::worker_threads())
+        .enable_all()
+        .build()?;
     let result = runtime.block_on(command);
     // Tasks that still run must not keep the process from exiting.
     runtime.shutdown_background();

@@ -127,6 +127,7 @@ pub async fn run(args: Args) -> Result<()> {
         admission: Default::default(),
         features: Default::default(),
         history: Default::default(),
+        shares_machine: false,
         isolated: None,
     };
     let mut master = tokio::spawn(trireme_master::start(options, stop.clone()));

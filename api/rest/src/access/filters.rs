@@ -84,9 +84,15 @@ impl Filters<'_> {
             record.set_impersonated(identity);
         }
         let identity = impersonated.unwrap_or(sender);
-        let open = self.api.tenants.admit(&*self.api.store, &identity)?;
+        let open = self.api.tenants.admit(&*self.api.store, &identity, request.extensions())?;
         let stored_bytes = stored_footprint(self.api, self.attributes).unwrap_or(0);
-        let memory = RequestMemory::new(open, head_footprint(&request), stored_bytes, self.barrier.deadline)?;
+        let memory = RequestMemory::new(
+            open,
+            head_footprint(&request),
+            self.attributes.is_long_running(),
+            stored_bytes,
+            self.barrier.deadline,
+        )?;
         self.classification = Classification::of(self.api, &identity, self.attributes);
         let seat = match &self.classification {
             Some(classification) => classification.take_seat(self.barrier.deadline.into()).await?,

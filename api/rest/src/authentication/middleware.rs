@@ -81,12 +81,16 @@ impl Api {
             self.metrics.access.authentication(false);
             grpc_call::record_failed_login(self, &request, status);
         })?;
-        let open = self.tenants.admit(&*self.store, sender.as_ref().unwrap_or(&Identity::anonymous()))?;
+        let open = self.tenants.admit(
+            &*self.store,
+            sender.as_ref().unwrap_or(&Identity::anonymous()),
+            request.extensions(),
+        )?;
         let (mut head, sent) = request.into_parts();
         if let Some(sender) = sender {
             head.extensions.insert(sender);
         }
-        let mut room = open.account.empty(Stage::Body);
+        let mut room = open.account.empty(Stage::Data);
         let body = body::read(sent, bytes_max, deadline, &mut room).await?;
         Ok((Request::from_parts(head, body.into()), room))
     }

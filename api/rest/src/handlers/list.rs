@@ -160,7 +160,7 @@ async fn first(
     let latest = read::at_least(api, context, query).await?;
     match read::revision(query)? {
         Some(revision @ 1..) if is_exact(query) => read::past(api, context, PastRead { revision, ..past }).await,
-        _ => Ok((PastState::whole(latest), api.tenants.current().empty(Stage::Selection))),
+        _ => Ok((PastState::whole(latest), api.tenants.current().empty(Stage::Data))),
     }
 }
 
@@ -180,7 +180,7 @@ async fn continued(
     if token.revision == NEWEST {
         let newest = api.store.read(ReadLevel::Linearizable, context.deadline).await;
         let newest = newest.map_err(|error| Status::from_read_error(&error, Some(NEWEST)))?;
-        return Ok((PastState::whole(newest), api.tenants.current().empty(Stage::Selection)));
+        return Ok((PastState::whole(newest), api.tenants.current().empty(Stage::Data)));
     }
     past.revision = token.revision;
     past.keys.start = past.keys.start.max(format!("{}\0", token.after).into());

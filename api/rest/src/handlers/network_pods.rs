@@ -39,7 +39,7 @@ async fn list(api: &Api) -> Result<Body, Status> {
     let snapshot = snapshot.map_err(|error| Status::from_read_error(&error, None))?;
     let prefix = POD.key_prefix();
     let pointer_bytes = snapshot.count(prefix.as_bytes()) * size_of::<Arc<Entry>>();
-    let room = api.tenants.current().reserve(Stage::Selection, pointer_bytes, deadline).await?;
+    let room = api.tenants.current().reserve(Stage::Data, pointer_bytes, deadline).await?;
     let entries: Vec<_> = snapshot.range(prefix.as_bytes(), None).cloned().collect();
 
     let head = format!(r#"{{"metadata":{{"resourceVersion":"{}"}},"items":["#, snapshot.revision());

@@ -44,7 +44,7 @@ pub(super) async fn select<'s, I: Iterator<Item = &'s Arc<Entry>>>(
             }
         }
         entries.shrink_to_fit();
-        let bytes = account.selection_bytes(&entries) + if needs_conversion { BATCH_BYTES } else { 0 };
+        let bytes = size_of_val(&entries[..]) + if needs_conversion { BATCH_BYTES } else { 0 };
         ((entries, needs_conversion), bytes)
     };
     let (entries, needs_conversion) = room.add_made(context.deadline, collect).await?;

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 
-use api_memory::{Connection, Delivery, Stage};
+use api_memory::{Delivery, Stage};
 use axum::body::Body;
 use axum::extract::ws::WebSocketUpgrade;
 use axum::extract::{FromRequestParts, Request};
@@ -63,9 +63,8 @@ pub(crate) async fn serve(
             Some((Ok::<_, Infallible>(watcher.next_event().await?), watcher))
         })),
     };
-    let connection = Connection::default();
-    let mut events = Delivery::paced(events, api.tenants.current().empty(Stage::Work)).unsplit();
-    events.set_connection(&connection);
+    let account = api.tenants.current();
+    let events = Delivery::paced(events, account.empty(Stage::Work)).unsplit();
 
     let open_request = allowance::current();
     let permit = parts.extensions.get::<WatchPermit>().cloned();
@@ -83,7 +82,7 @@ pub(crate) async fn serve(
             tokio::select! {
                 _ = run(socket, events, format.encoding) => {}
                 () = WatchPermit::revoked(permit) => {}
-                () = connection.stalled() => {}
+                () = account.evicted() => {}
             }
         });
         drop(contain_future(Part::Request, watch).await);

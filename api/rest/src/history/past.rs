@@ -121,7 +121,7 @@ impl<'a> Past<'a> {
         let limit = if query.limit == 0 { usize::MAX } else { query.limit };
         let (mut entries, mut after, mut unreadable) = (Vec::new(), self.after.clone(), 0);
         let account = self.table.api.tenants.current();
-        let mut room = account.reserve(Stage::Selection, BATCH_BYTES, context.deadline).await?;
+        let mut room = account.reserve(Stage::Data, BATCH_BYTES, context.deadline).await?;
         let mut kept_bytes = 0;
         let mut warnings = Vec::new();
         let mut purged = 0;

@@ -1,13 +1,15 @@
 //! A tenant's allowance: its open requests on this master, and its account in the pool of request memory.
 //!
 //! Flow control shares processor time, and lets go of a request when its response begins. The allowance also covers bodies that
-//! arrive slowly, open watches, and responses that are not read. Administrators share an account, and may open any number.
+//! arrive slowly, open watches, and responses that are not read. Administrators are no tenant: only their connections are limited.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use api_kinds::core::node::NODE;
-use api_memory::{Account, OpenRequest, Pool, Reservation, SMALL_BYTES_MAX, Stage};
+use api_memory::{Account, Pool, Reservation, STREAM_BYTES, Stage};
+use http::Extensions;
 use parking_lot::Mutex;
 use raft_state::store::Store;
 
@@ -15,12 +17,8 @@ use crate::{Identity, Status};
 
 /// Open requests and watches of a tenant. An operator has tens, a UI for a hundred people thousands.
 const REQUESTS_MAX: usize = 5000;
-/// The same while the master nears its memory limit. Each takes some kilobytes that are not reserved.
-const REQUESTS_MAX_UNDER_PRESSURE: usize = 200;
-/// Both grow with the cluster, because the pods of a DaemonSet share one identity.
+/// The limit grows with the cluster, because the pods of a DaemonSet share one identity.
 const REQUESTS_PER_NODE: usize = 32;
-/// What a tenant may hold in each stage, however large the master is: forty bodies of the largest size.
-const STAGE_BYTES_MAX: usize = 128 << 20;
 
 tokio::task_local! {
     /// The request that is being served.
@@ -30,16 +28,28 @@ tokio::task_local! {
 /// The accounts of an API's clients.
 pub(crate) struct Tenants {
     pool: Arc<Pool>,
-    administrators: Account,
     /// The account of calls from within this process.
     controllers: Account,
+}
+
+/// A request that counts among its tenant's open ones.
+pub(crate) struct OpenRequest {
+    pub(crate) account: Account,
+}
+
+impl Drop for OpenRequest {
+    fn drop(&mut self) {
+        if let Some(tenant) = self.account.tenant() {
+            tenant.open_requests.fetch_sub(1, Relaxed);
+        }
+    }
 }
 
 /// What one request holds.
 pub(crate) struct RequestMemory {
     open: OpenRequest,
     pub(crate) deadline: Instant,
-    _head: Option<Reservation>,
+    _stream: Reservation,
     /// `None` until the body is read.
     pub(crate) body: Mutex<Option<Reservation>>,
     /// What the stored object that the request changes takes when it is decoded. It is reserved together with the body.
@@ -58,18 +68,27 @@ pub(super) fn tenant_name(user: &str) -> &str {
 
 impl Tenants {
     pub(crate) fn new(pool: &Arc<Pool>) -> Self {
-        Self { pool: pool.clone(), administrators: pool.account(), controllers: pool.account() }
+        Self { pool: pool.clone(), controllers: pool.account() }
     }
 
     /// Counts a request.
-    pub(crate) fn admit(&self, store: &dyn Store, identity: &Identity) -> Result<OpenRequest, Status> {
+    pub(crate) fn admit(
+        &self,
+        store: &dyn Store,
+        identity: &Identity,
+        request: &Extensions,
+    ) -> Result<OpenRequest, Status> {
+        let account = request.get::<Account>().cloned().unwrap_or_else(|| self.pool.account());
+        account.set_user(&identity.user);
         if identity.is_administrator() {
-            return Ok(self.administrators.open_request());
+            return Ok(OpenRequest { account });
         }
-        let open = self.pool.account_of(tenant_name(&identity.user), STAGE_BYTES_MAX).open_request();
-        let base = if self.pool.is_under_pressure() { REQUESTS_MAX_UNDER_PRESSURE } else { REQUESTS_MAX };
+
+        let tenant = self.pool.tenant(tenant_name(&identity.user), identity.node().is_some());
+        let others = tenant.open_requests.fetch_add(1, Relaxed);
+        let open = OpenRequest { account: account.with_tenant(tenant) };
         let nodes = || store.snapshot().count(NODE.key_prefix().as_bytes());
-        if open.others < base || open.others < base + REQUESTS_PER_NODE * nodes() {
+        if others < REQUESTS_MAX || others < REQUESTS_MAX + REQUESTS_PER_NODE * nodes() {
             return Ok(open);
         }
         let message = "Too many requests: this user has reached the limit of open requests and watches";
@@ -83,18 +102,27 @@ impl Tenants {
 }
 
 impl RequestMemory {
-    /// A small head is not reserved: a watch would keep that part of the reserve for an hour.
+    /// A connection that has too much open is refused what would stay open, and long heads. Its other requests are served.
     pub(crate) fn new(
         open: OpenRequest,
         head_bytes: usize,
+        is_long_running: bool,
         stored_bytes: usize,
         deadline: Instant,
     ) -> Result<Arc<Self>, Status> {
-        let mut head = None;
-        if head_bytes > SMALL_BYTES_MAX {
-            head.insert(open.account.empty(Stage::Body)).try_grow_to(head_bytes)?;
-        }
-        Ok(Arc::new(Self { open, deadline, _head: head, body: Mutex::default(), stored_bytes, work: Mutex::default() }))
+        let stream = if is_long_running || head_bytes > STREAM_BYTES {
+            open.account.open(STREAM_BYTES + head_bytes)?
+        } else {
+            open.account.count(Stage::Open, STREAM_BYTES)
+        };
+        Ok(Arc::new(Self {
+            open,
+            deadline,
+            _stream: stream,
+            body: Mutex::default(),
+            stored_bytes,
+            work: Mutex::default(),
+        }))
     }
 
     pub(crate) fn account(&self) -> &Account {
@@ -118,7 +146,7 @@ pub(crate) fn current() -> Option<Arc<RequestMemory>> {
     CURRENT.try_with(Arc::clone).ok()
 }
 
-/// Reserves what the handler works on, until its response has room. It replaces the request's earlier reservation.
+/// Reserves what the handler works on, until its response is sent. It replaces the request's earlier reservation.
 pub(crate) async fn reserve_work(bytes: usize) -> Result<(), Status> {
     let Some(request) = current() else { return Ok(()) };
     request.work.lock().take();

@@ -35,12 +35,12 @@ impl RequestBody {
             // A filter has read the body, and put it back.
             return axum::body::to_bytes(body, BODY_BYTES_MAX).await.map_err(Status::internal);
         };
-        let mut room = request.account().empty(Stage::Body);
+        let mut room = request.account().empty(Stage::Data);
         let bytes = read(body, BODY_BYTES_MAX, request.deadline, &mut room).await?;
         *request.body.lock() = Some(room);
 
         let decoded_bytes = decoded_size::of_text(&bytes);
-        if decoded_bytes > request.account().pool().capacity_bytes() && decoded_size::is_json(&bytes) {
+        if decoded_bytes > request.account().pool().nominal_bytes() && decoded_size::is_json(&bytes) {
             return Err(NoRoom::TooLarge.into());
         }
         allowance::reserve_work(decoded_bytes + request.stored_bytes).await?;
@@ -71,7 +71,7 @@ mod tests {
     #[tokio::test]
     async fn a_body_over_the_limit_is_too_large() {
         let code = async |body: Body| {
-            let mut room = std::sync::Arc::<api_memory::Pool>::default().account().empty(Stage::Body);
+            let mut room = std::sync::Arc::<api_memory::Pool>::default().account().empty(Stage::Data);
             read(body, BODY_BYTES_MAX, Instant::now(), &mut room)
                 .await
                 .map_err(|status| status.code)

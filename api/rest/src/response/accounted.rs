@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api_memory::{Connection, Delivery, Stage, UNCOUNTED_BYTES_MAX};
+use api_memory::{Delivery, Stage, UNCOUNTED_BYTES_MAX};
 use axum::body::Body;
 use axum::response::Response;
 use http_body::Body as _;
@@ -15,11 +15,10 @@ use crate::request::allowance::RequestMemory;
 /// The tables and the window of a gzip encoder.
 const ENCODER_BYTES: usize = 320 << 10;
 
-/// What the client wants done to a response, and where that goes.
+/// What the client wants done to a response.
 pub(crate) struct Recipient {
     pub(crate) indents: bool,
     pub(crate) compresses: bool,
-    pub(crate) connection: Option<Connection>,
 }
 
 /// Passes what a request holds on to its response, unless that is small.
@@ -35,18 +34,18 @@ impl Recipient {
         let indent = |response| if self.indents { pretty::indent(response) } else { response };
         let Some(request) = response.extensions_mut().remove::<Arc<RequestMemory>>() else { return indent(response) };
         let account = request.account().clone();
-        let mut response = indent(response.map(|body| self.connect(Delivery::paced(body, request.finish()))));
+        let mut response = indent(response.map(|body| Body::new(Delivery::paced(body, request.finish()))));
 
         // Without spare room, the response is sent uncompressed.
         let mut encoder = None;
         if self.compresses && compression::is_worthwhile(&response) {
-            encoder = account.try_reserve_spare(Stage::Selection, ENCODER_BYTES);
+            encoder = account.try_reserve_spare(Stage::Data, ENCODER_BYTES);
         }
         if encoder.is_some() {
             response = compression::compress(response);
         }
         if encoder.is_some() || self.indents {
-            response = response.map(|body| self.connect(Delivery::counted(body, account)));
+            response = response.map(|body| Body::new(Delivery::counted(body, account)));
         }
 
         // Unlike `map_frame`, this keeps the body's length known.
@@ -56,12 +55,5 @@ impl Recipient {
         };
         let response = response.map(|body| Body::new(body.map_err(keep)));
         if response.extensions().get::<EndsWhenUnread>().is_some() { response.map(stall::body) } else { response }
-    }
-
-    fn connect(&self, mut delivery: Delivery<Body>) -> Body {
-        if let Some(connection) = &self.connection {
-            delivery.set_connection(connection);
-        }
-        Body::new(delivery)
     }
 }

@@ -26,15 +26,15 @@ pub(crate) async fn fresh(api: &Api, context: &Context, query: &Query) -> Result
 /// Reads at an exact revision. The reservation covers the old versions.
 pub(crate) async fn past(api: &Api, context: &Context, read: PastRead) -> Result<(PastState, Reservation), Status> {
     let revision = read.revision;
-    api.tenants.current().empty(Stage::Selection).read_past(&*api.store, read, context.deadline).await.map_err(
-        |error| match error {
+    api.tenants.current().empty(Stage::Data).read_past(&*api.store, read, context.deadline).await.map_err(|error| {
+        match error {
             PastError::Read(error @ ReadError::DeadlineExceeded { current }) if current >= revision => {
                 Status::from_read_error(&error, None)
             }
             PastError::Read(error) => Status::from_read_error(&error, Some(revision)),
             PastError::NoRoom(refusal) => refusal.into(),
-        },
-    )
+        }
+    })
 }
 
 /// As [`fresh`], whatever the query's `resourceVersionMatch`.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_json::{Value, json};
-use api_memory::Pool;
+use api_memory::{Pool, PoolSize};
 use api_rest::Identity;
 use axum::body::Body;
 use bytes::Bytes;
@@ -34,7 +34,7 @@ async fn with_tenants() -> Server {
 /// The same with the pool of a master of 256 MiB.
 async fn small_master() -> (Server, Arc<Pool>) {
     let pool = Arc::<Pool>::default();
-    pool.resize(POOL_BYTES, false);
+    pool.resize(PoolSize::of(POOL_BYTES));
     let server = with_tenants().await;
     (server.member(server.store.clone(), |config| config.memory = pool.clone()).await, pool)
 }
@@ -127,17 +127,19 @@ async fn unfinished_bodies_use_up_their_tenants_allowance_only() {
         ask(&server, user, Method::POST, MAPS, map.to_string().into()).await.status().as_u16()
     };
     let mut open = Vec::new();
-    for _ in 0..64 {
+    // Each leaves a quarter of what it finds of the 128 MiB, so the last one is smaller.
+    for bytes in [2 << 20; 63].into_iter().chain([3 << 19]) {
         assert_eq!(create(&account("b"), 100_000).await, 201);
-        let mut request = Box::pin(ask(&server, &account("a"), Method::POST, REVIEWS, unfinished(piece.clone())));
+        let mut request =
+            Box::pin(ask(&server, &account("a"), Method::POST, REVIEWS, unfinished(piece.slice(..bytes))));
         assert!(futures::poll!(&mut request).is_pending());
         open.push(request);
     }
-    assert_eq!(create(&account("b"), 100_000).await, 429);
+    assert_eq!(create(&account("b"), 500_000).await, 429);
     assert_eq!(create(&account("b"), 100).await, 201, "small requests have a reserve");
-    assert_eq!(create("jane", 100_000).await, 201);
+    assert_eq!(create("jane", 500_000).await, 201);
     drop(open);
-    assert_eq!(create(&account("b"), 100_000).await, 201);
+    assert_eq!(create(&account("b"), 500_000).await, 201);
 }
 
 #[tokio::test]
@@ -213,21 +215,6 @@ async fn old_versions_are_paged_by_their_bytes() {
             next = page["metadata"]["continue"].as_str().map(|token| format!("continue={token}"));
         }
         assert_eq!(listed, expected);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn under_pressure_only_large_lists_are_refused() {
-    let (server, pool) = small_master().await;
-    for number in 0..8 {
-        server.post(MAPS, &large_map(&format!("m{number}"))).await.ok();
-    }
-    pool.resize(POOL_BYTES, true);
-    for (method, suffix, expected) in
-        [(Method::GET, "", 429), (Method::GET, "?limit=2", 200), (Method::DELETE, "/m0", 200)]
-    {
-        let response = ask(&server, "jane", method, &format!("{MAPS}{suffix}"), Body::empty()).await;
-        assert_eq!(response.status(), expected, "{suffix}");
     }
 }
 

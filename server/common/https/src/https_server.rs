@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use api_memory::{Account, Pool};
 use api_rest::access::cross_site_refusal;
 use axum::Router;
 use axum::body::Body;
@@ -70,15 +71,35 @@ pub fn serve(
     revocations: Revocations,
     gate: CatchUpGate,
     router: Router,
+    memory: Arc<Pool>,
     stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let connections = graceful_shutdown::accept(listener, stop.clone(), |socket| {
             let tls = tls.borrow().clone();
-            connection(socket, tls, revocations.clone(), gate.clone(), router.clone(), stop.clone())
+            let account = memory.connect(socket.peer_addr().ok().map(|address| address.ip()));
+            let served = connection(
+                socket,
+                tls,
+                revocations.clone(),
+                gate.clone(),
+                router.clone(),
+                account.clone(),
+                stop.clone(),
+            );
+            until_evicted(account, Box::pin(served))
         });
         connections.await.drain(DRAIN_LIMIT).await;
     })
+}
+
+/// Serves a connection until it ends, or other clients need its memory.
+pub async fn until_evicted(account: Account, connection: BoxFuture<'static, Result<()>>) -> Result<()> {
+    tokio::select! {
+        biased;
+        () = account.evicted() => bail!("other clients need its memory"),
+        ended = connection => ended,
+    }
 }
 
 async fn connection(
@@ -87,6 +108,7 @@ async fn connection(
     revocations: Revocations,
     gate: CatchUpGate,
     router: Router,
+    account: Account,
     mut stop: watch::Receiver<bool>,
 ) -> Result<()> {
     tcp::set_options(&socket)?;
@@ -96,16 +118,7 @@ async fn connection(
     let (mut stream, client) = ConnectionIdentity::of(stream, &*tls, &revocations);
     let Some((protocol, first)) = first_bytes(&mut stream, HTTP1_IDLE_LIMIT, &mut stop).await? else { return Ok(()) };
     let last_answer = LastAnswer::new(protocol, &stop);
-    let reader = api_memory::Connection::default();
-    let service = Arc::new(Service {
-        reader: reader.clone(),
-        router,
-        gate,
-        address,
-        client,
-        last_answer,
-        refused: Notify::new(),
-    });
+    let service = Arc::new(Service { account, router, gate, address, client, last_answer, refused: Notify::new() });
     let redirect = service.clone().redirect_due();
     let service = service_fn(move |request| service.clone().respond(request));
     let streams = OpenStreams::default();
@@ -129,11 +142,7 @@ async fn connection(
     let stream = TokioIo::new(LongUriRewriter::new(stream, first));
     let connection = builder.serve_connection_with_upgrades(stream, service).into_owned();
     let served = streams.batch_writes(cork.run(graceful_shutdown::serve_until(connection, protocol, stop, redirect)));
-    tokio::select! {
-        biased;
-        ended = served => ended.map_err(|error| anyhow!(error)),
-        () = reader.stalled() => bail!("the client does not read, and other requests need its memory"),
-    }
+    served.await.map_err(|error| anyhow!(error))
 }
 
 /// Lets only a few new connections begin each time the runtime has gone through its ready tasks. When thousands of nodes connect at
@@ -147,7 +156,7 @@ async fn pace_handshake() {
 
 /// What the requests of one connection share.
 struct Service {
-    reader: api_memory::Connection,
+    account: Account,
     router: Router,
     gate: CatchUpGate,
     address: SocketAddr,
@@ -170,7 +179,7 @@ impl Service {
         }
         let extensions = request.extensions_mut();
         extensions.insert(self.address);
-        extensions.insert(self.reader.clone());
+        extensions.insert(self.account.for_request());
         self.client.insert_into(extensions);
         let span = request_span(&request);
         let mut response = containment::respond(is_grpc, || {
@@ -299,6 +308,7 @@ mod tests {
                 Revocations::default(),
                 CatchUpGate::of(status.subscribe()),
                 router,
+                Arc::default(),
                 stop.subscribe(),
             ));
             Self { address, ca_pem: authority.cert_pem, stop, status, ended }

@@ -66,6 +66,7 @@ impl Args {
             raft_node::Revocations::default(),
             CatchUpGate::default(),
             routes::metrics_router(registry),
+            Default::default(),
             stop,
         ));
         Ok(())

@@ -6,6 +6,7 @@ pub mod config_file;
 pub mod confirmation;
 pub mod heap;
 pub mod log_filter;
+pub mod memory_limit;
 pub mod open_files;
 pub mod shutdown;
 pub mod size_flag;

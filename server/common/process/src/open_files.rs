@@ -9,3 +9,8 @@ pub fn raise_limit() {
         tracing::warn!("raising the limit of open files: {error}");
     }
 }
+
+/// The soft limit.
+pub fn limit() -> usize {
+    getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX)
+}

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use api_memory::{Account, Pool};
 use api_proto::etcd::etcdserverpb as pb;
 use bytes::Bytes;
+use http::request::Parts;
 use raft_state::store::{ReadLevel, Store, StoreStatus};
 use raft_state::{Command, KeyRange, Outcome, Revision, Snapshot};
 use tokio::sync::{Semaphore, watch};
@@ -27,6 +28,11 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 /// The same for reads and writes of keys while the member has a quorum: large values on a slow link delay them, and do not fail them.
 pub(crate) const KV_TIMEOUT: Duration = Duration::from_secs(30);
 
+tokio::task_local! {
+    /// The account of the call that is being served.
+    pub(crate) static ACCOUNT: Account;
+}
+
 /// The dependencies and settings of an [`EtcdApi`].
 pub struct Options {
     /// The store of this member.
@@ -47,8 +53,8 @@ pub struct Options {
 pub struct EtcdApi {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) member: Arc<dyn LocalMember>,
-    /// All clients share one account.
-    pub(crate) account: Account,
+    /// The pool in which the port opens an account for each connection.
+    pub memory: Arc<Pool>,
     pub(crate) hub: Arc<WatchHub>,
     pub(crate) settings: Settings,
     pub(crate) reconfig_check: Option<ReconfigCheck>,
@@ -70,11 +76,10 @@ impl EtcdApi {
     pub fn new(options: Options) -> Arc<Self> {
         let cluster_id =
             options.settings.cluster_id.unwrap_or_else(|| xxhash_rust::xxh3::xxh3_64(options.cluster_id.as_bytes()));
-        let account = options.memory.account();
         Arc::new(Self {
             headers: Arc::new(Headers { cluster_id, status: options.store.status() }),
-            hub: WatchHub::start(&options.store, account.clone()),
-            account,
+            hub: WatchHub::start(&options.store),
+            memory: options.memory,
             history_size: HistorySize::start(&options.store, options.settings.quota_bytes),
             reconfig_check: options.settings.checks_reconfig.then(|| ReconfigCheck::start(options.store.status())),
             gateway_calls: Arc::new(Semaphore::new(options.settings.streams_max as usize)),
@@ -89,6 +94,16 @@ impl EtcdApi {
             read_only: options.read_only.map(KeyRange::prefix),
             stopping: watch::Sender::new(false),
         })
+    }
+
+    /// The account of a request's connection.
+    pub fn account_of(&self, request: &Parts) -> Account {
+        request.extensions.get().cloned().unwrap_or_else(|| self.memory.account())
+    }
+
+    /// The account of the call that is being served, or a new one for work in the background.
+    pub(crate) fn account(&self) -> Account {
+        ACCOUNT.try_with(Account::clone).unwrap_or_else(|_| self.memory.account())
     }
 
     /// Ends every stream, so that clients switch to another member. Calls in flight finish.

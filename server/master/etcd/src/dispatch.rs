@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use api_memory::{Reservation, Stage};
+use api_memory::{Reservation, STREAM_BYTES, Stage};
 use api_proto::etcd::etcdserverpb as pb;
 use bytes::Bytes;
 use futures::FutureExt;
@@ -18,7 +18,7 @@ use panic_boundary::{Panic, Part, contain_future};
 use prost::Message;
 
 use crate::EtcdApi;
-use crate::api::{KV_TIMEOUT, while_connected};
+use crate::api::{ACCOUNT, KV_TIMEOUT, while_connected};
 use crate::auth::Caller;
 use crate::gateway;
 use crate::grpc::{self, Body, FrameStream, LazyMessage};
@@ -50,7 +50,8 @@ impl EtcdApi {
         let path = parts.uri.path();
         let is_urgent =
             path.ends_with("/LeaseKeepAlive") || path.ends_with("/keepalive") || path.ends_with("Health/Watch");
-        let paced = |body: Body| if is_urgent { body } else { body.paced(&self.account) };
+        let account = self.account_of(&parts);
+        let paced = |body: Body| if is_urgent { body } else { body.paced(&account) };
         if is_grpc {
             return self.clone().grpc_call(parts, body).await.map(paced);
         }
@@ -69,10 +70,11 @@ impl EtcdApi {
         B::Error: fmt::Display,
     {
         let call = self.calls.start(parts.uri.path());
+        let account = self.account_of(&parts);
         let response = if self.is_auth_enabled() {
-            Box::pin(self.guarded(parts, body)).await
+            ACCOUNT.scope(account, Box::pin(self.guarded(parts, body))).await
         } else {
-            self.dispatch(parts, body).await
+            ACCOUNT.scope(account, self.dispatch(parts, body)).await
         };
         match call {
             Some(call) => call.finish(response),
@@ -110,7 +112,8 @@ impl EtcdApi {
                 std::future::pending::<()>().await;
             }
         };
-        grpc::stream_response(Box::new(UntilStopped { source, stopped: Box::pin(stopped) }))
+        let open = self.account().count(Stage::Open, STREAM_BYTES);
+        grpc::stream_response(Box::new(UntilStopped { source, stopped: Box::pin(stopped), _open: open }))
     }
 
     /// What a call must await while this member catches up after its start, before its caller is known: in an old state, authentication
@@ -157,11 +160,11 @@ impl EtcdApi {
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
-        let (message, mut room) = grpc::unary(body, self.settings.message_max(), &self.account).await?;
+        let (message, mut room) = grpc::unary(body, self.settings.message_max(), &self.account()).await?;
         if room.is_some() {
             let decoded_bytes = if path == TXN { self.decoded_txn_bytes(&message)? } else { 0 };
             let bytes = decoded_bytes + (1 + MESSAGE_COPIES) * message.len();
-            room = Some(Box::pin(self.account.reserve(Stage::Work, bytes, deadline)).await?);
+            room = Some(Box::pin(self.account().reserve(Stage::Work, bytes, deadline)).await?);
         }
         Ok((RawMessage(message), room))
     }
@@ -180,14 +183,15 @@ impl EtcdApi {
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
-        let (message, _room) = grpc::unary(body, self.settings.message_max(), &self.account).await?;
+        let (message, _room) = grpc::unary(body, self.settings.message_max(), &self.account()).await?;
         let request: pb::RangeRequest = grpc::decode(message)?;
         if request.range_end.is_empty() {
             return Ok(grpc::lazy_response(self.range(request, deadline).await));
         }
         // A long range gets a task of its own: the task of the connection has other calls to serve.
         let api = self.clone();
-        let range = async move { grpc::lazy_response(api.range(request, deadline).await) };
+        let range =
+            ACCOUNT.scope(self.account(), async move { grpc::lazy_response(api.range(request, deadline).await) });
         let answer = tokio::spawn(contain_future(Part::Request, range)).await;
         let answer = answer.map_err(|error| Status::new(Code::Internal, format!("etcdserver: {error}")))?;
         Ok(answer?)
@@ -217,6 +221,11 @@ impl EtcdApi {
         let deadline = crate::api::deadline(limit);
         let Some((service, method)) = path.strip_prefix('/').and_then(|path| path.split_once('/')) else {
             return Err(Status::unknown_method("", path));
+        };
+        // These calls can stay open for ever.
+        let _open = match method {
+            "Watch" | "LeaseKeepAlive" | "Lock" | "Campaign" | "Observe" => Some(self.account().open(STREAM_BYTES)?),
+            _ => None,
         };
         match (service, method) {
             ("etcdserverpb.Watch", "Watch") => return Ok(self.stream(self.watch(body, needs_leader, caller))),
@@ -356,6 +365,7 @@ pub(crate) fn unary(result: Result<impl Message, Status>) -> Result<Response<Bod
 struct UntilStopped {
     source: Box<dyn FrameStream>,
     stopped: BoxFuture<'static, ()>,
+    _open: Reservation,
 }
 
 impl FrameStream for UntilStopped {

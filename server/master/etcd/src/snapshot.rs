@@ -22,7 +22,7 @@ const AHEAD_BYTES: usize = 2 << 20;
 impl EtcdApi {
     /// A snapshot of this member's state. As in etcd it needs no quorum, so that a last surviving member can be saved.
     pub(crate) async fn snapshot(&self, deadline: Instant) -> Result<Box<dyn FrameStream>, Status> {
-        let room = self.account.reserve(Stage::Selection, AHEAD_BYTES, deadline).await?;
+        let room = self.account().reserve(Stage::Data, AHEAD_BYTES, deadline).await?;
         let state = self.store.snapshot();
         let header = self.header(state.revision());
         let (chunks, receive) = mpsc::channel(CHUNKS_AHEAD);

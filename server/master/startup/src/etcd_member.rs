@@ -15,7 +15,7 @@ use server_etcd::{Code, EtcdApi, LocalMember, Membership, Settings, Status, Vote
 use tokio::sync::watch;
 use trireme_etcd_port::{Audience, EtcdPort};
 use trireme_operations::monitoring::MemoryPools;
-pub use trireme_operations::monitoring::memory_limit_bytes;
+pub use trireme_process::memory_limit::memory_limit_bytes;
 use trireme_process::{shutdown, systemd, units};
 
 pub use crate::args::budget_bytes;
@@ -61,7 +61,7 @@ pub fn serve(
         let api = EtcdMember { node: node.clone(), memory: memory.clone(), more_metrics: Some(more_metrics) }
             .into_api(None, settings);
         let mut tasks = Tasks::default();
-        tasks.spawn_background(memory.guard());
+        tasks.spawn_background(memory.guard(false));
         tasks.spawn_background(readiness::notify_systemd(node.clone(), None));
         for port in ports {
             tasks.spawn_server(|stop| serve_once_ready(port, api.clone(), node.status(), stop));
@@ -152,6 +152,10 @@ impl LocalMember for EtcdMember {
             for (quantity, bytes) in [("used", pool.used_bytes), ("capacity", pool.capacity_bytes)] {
                 page.sample(&format!(r#"pool="{}",quantity="{quantity}""#, pool.name), bytes);
             }
+        }
+        page.family(MemoryPools::SHORTAGE_METRIC, "gauge", MemoryPools::SHORTAGE_HELP);
+        if let Some((client, bytes)) = self.memory.shortage() {
+            page.sample(&format!(r#"client="{client}""#), bytes);
         }
         if let Some(write) = &self.more_metrics {
             write(page);

@@ -133,6 +133,8 @@ pub struct Options {
     pub features: Features,
     /// What is kept of the past of objects.
     pub history: api_rest::HistoryOptions,
+    /// Whether all masters run on this machine, and divide its memory.
+    pub shares_machine: bool,
     /// Set for the master of a copy: its API dials nothing, and it sends a handle here before its controllers start.
     pub isolated: Option<oneshot::Sender<Isolated>>,
 }
@@ -148,9 +150,15 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         }
         let directory = args.member_list_dir().to_owned();
         let is_installed = args.tls_dir.with_file_name(trireme_backup::recovery::INSTALLATION).exists();
-        let mut options = prepare(args).await?;
-        let member_list = MemberList::open(&directory, is_installed, &mut options.node)?;
-        serve(options, Some(member_list), shutdown::on_signal()?).await
+        let cluster_id = args.cluster_id.clone();
+        // Joining can wait for ever, and a container's first process ignores signals that it does not handle.
+        let mut stop = shutdown::on_signal()?;
+        let mut options = tokio::select! {
+            options = prepare(args) => options?,
+            () = shutdown::requested(&mut stop) => return Ok(()),
+        };
+        let member_list = MemberList::open(&directory, is_installed, cluster_id, &mut options.node)?;
+        serve(options, Some(member_list), stop).await
     })
 }
 
@@ -168,12 +176,14 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
             .collect(KeyWrapping::new(args.tls_dir.join("secrets.key"), args.encryption_provider_config.as_deref()));
         renewal::renew_due(&args.tls_dir);
         tokio::spawn(renewal::keep_renewed(args.tls_dir.clone()));
-        let identity = match args.join.is_empty() {
+        let join_addresses = identity::join_addresses::choose(&args).await;
+        let is_founder = join_addresses.is_empty();
+        let identity = match is_founder {
             true => errors.collect(MemberIdentity::of_first_member(&args)),
             // Joining brings the certificates, and is tried only when all else is in order.
             false => {
                 std::mem::take(&mut errors).into_result()?;
-                Some(MemberIdentity::by_joining(&args).await?)
+                Some(MemberIdentity::by_joining(&args, join_addresses).await?)
             }
         };
         let files = CredentialFiles::in_folder(&args.tls_dir);
@@ -218,7 +228,7 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
             name: args.name,
             data_dir: args.data_dir,
             peer_listen: args.peer_listen,
-            initial_members: args.members.into_iter().map(|m| m.0).collect(),
+            initial_members: if is_founder { args.members.into_iter().map(|m| m.0).collect() } else { Vec::new() },
             peers: args.peers,
             tls: peer_tls.subscribe(),
             keyring: keyring.clone(),
@@ -281,6 +291,7 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
             admission,
             features,
             history: args.history.into(),
+            shares_machine: args.shared_machine,
             isolated: None,
         })
     })
@@ -324,6 +335,7 @@ fn serve(
             admission,
             features,
             history,
+            shares_machine,
             isolated,
         } = options;
         std::fs::create_dir_all(&node.data_dir).with_context(|| format!("making {}", node.data_dir.display()))?;
@@ -333,7 +345,8 @@ fn serve(
         let members = member_list.as_ref().map(|list| list.members(&node.initial_members)).unwrap_or_default();
         let hooks = Hooks::default();
         let port = WaitingPort { name: &name, members, files: &files, lacks_data: hooks.lacks_data.subscribe() };
-        let opening = port.beside(waiting_port::share(&api_listener), Box::pin(readiness::open_store(node, hooks)));
+        let opening = port
+            .beside(waiting_port::share(&api_listener), Box::pin(readiness::open_store(node, hooks, shares_machine)));
         let node = tokio::select! {
             started = Box::pin(opening) => started?,
             () = shutdown::requested(&mut stop) => return Ok(()),
@@ -386,7 +399,8 @@ fn serve(
         let kubernetes = api.manager.as_ref().map(|manager| manager.api.clone());
         tokio::spawn(readiness::notify_systemd(node.clone(), kubernetes.clone()));
         let mut tasks = Tasks::default();
-        tasks.spawn_background(api.memory.clone().guard());
+        let pool = api.memory.requests.clone();
+        tasks.spawn_background(api.memory.clone().guard(shares_machine));
         tasks.spawn_background(lineage::search(api.status));
         if let Some(list) = member_list {
             tasks.spawn_background(list.keep(node.clone()));
@@ -405,9 +419,11 @@ fn serve(
         if let Some((listener, pair)) = second_api_port {
             let (_, tls) = watch::channel(ApiTls::build(&credentials.ca_pem, &pair, &access.authorities)?);
             let (revocations, gate, routes) = (revocations.clone(), gate.clone(), routes.clone());
-            tasks.spawn_server(|stop| https_server::serve(listener, tls, revocations, gate, routes, stop));
+            tasks
+                .spawn_server(|stop| https_server::serve(listener, tls, revocations, gate, routes, pool.clone(), stop));
         }
-        tasks.spawn_server(|stop| https_server::serve(api_listener, tls, revocations, gate, routes, stop));
+        tasks
+            .spawn_server(|stop| https_server::serve(api_listener, tls, revocations, gate, routes, pool.clone(), stop));
         if let Some(port) = etcd {
             let etcd_api = etcd_member::api(api.memory, mode == Mode::StoreOnly);
             tasks.spawn_server(|stop| port.serve(etcd_api, node.revocations().clone(), tracing, stop));

@@ -6,16 +6,17 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use raft_node::{Hooks, Identity, Node, NodeConfig};
 use raft_state::store::Store;
-use trireme_operations::monitoring::memory_limit_bytes;
+use trireme_process::memory_limit::share_bytes;
 use trireme_process::systemd;
 
 /// How long a leader may take to answer a starting master, and the pause before it is asked again.
 const LEADER_LIMIT: Duration = Duration::from_secs(2);
 
 /// Opens the store. The first masters of a cluster wait for each other.
-pub(super) async fn open_store(config: NodeConfig, hooks: Hooks) -> Result<Arc<Node>> {
+pub(super) async fn open_store(config: NodeConfig, hooks: Hooks, shares_machine: bool) -> Result<Arc<Node>> {
     let known = Identity::read(&config.data_dir)?.filter(|known| known.member != 0);
-    if let Some(bytes) = memory_limit_bytes() {
+    // The members are not known yet: a cluster on one machine has up to five.
+    if let Some(bytes) = share_bytes(if shares_machine { 5 } else { 1 }) {
         raft_node::set_memory_limit(bytes);
     }
     let starting = Node::start_with(config, hooks);

@@ -27,6 +27,7 @@ use trireme_pki::rotation::CaWatch;
 
 use crate::admission::Admission;
 use crate::features::Features;
+use crate::identity::member_addresses::MemberAddresses;
 use crate::manager_metrics::LocalManager;
 use crate::manager_runtime::TokioRuntime;
 use crate::manager_timers::TimerTransfer;
@@ -124,7 +125,6 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         registry_is_free: mode == Mode::StoreOnly,
         source,
         credentials: Arc::new(for_joiners),
-        memory: requests.clone(),
     })?;
     let (tunnels, opened_tunnels) = AgentTunnels::new(store.status());
     let front_proxy_ca = inherited.front_proxy_ca.as_ref();
@@ -223,7 +223,8 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         router.merge(tunnels.router()).merge(trireme_grpc::objects_router(api.clone())).merge(api.clone().router());
     let (timers, timers_route) = TimerTransfer::new(store.clone(), status.clone());
     let router = router.merge(timers_route);
-    let (runtime, boot_id) = (Arc::new(TokioRuntime { ca, timers }), node.boot_id());
+    let runtime = Arc::new(TokioRuntime { ca, timers, addresses: MemberAddresses::follow(node.status()) });
+    let boot_id = node.boot_id();
     let manager =
         Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, controllers, nodes, scheduler, metrics });
     Ok(ApiPort { router, status, memory, dialer, backup_source, backup_status, node_monitor, manager })

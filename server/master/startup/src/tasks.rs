@@ -59,6 +59,7 @@ impl Tasks {
         F: Future<Output = ()> + Send + 'static,
     {
         let runtime = Builder::new_multi_thread()
+            .worker_threads(trireme_process::memory_limit::worker_threads())
             .thread_name("manager")
             .on_thread_start(|| {
                 // Lowering the priority is always allowed.

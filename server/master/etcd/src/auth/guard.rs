@@ -68,7 +68,7 @@ impl EtcdApi {
                     self.access(&caller, &self.latest(false, deadline).await?).map(|_| self.settings.message_max())?
                 }
             };
-            let (message, _room) = grpc::unary(body, bytes_max, &self.account).await?;
+            let (message, _room) = grpc::unary(body, bytes_max, &self.account()).await?;
             if path == TXN {
                 self.decoded_txn_bytes(&message)?;
             }

@@ -75,7 +75,8 @@ impl EtcdApi {
             let text = "etcdserver: permission denied: pages of other sites may not use this API";
             return error_response(&Status::new(Code::PermissionDenied, text));
         }
-        let room = self.account.empty(Stage::Body);
+        let account = self.account_of(&parts);
+        let room = account.empty(Stage::Data);
         let (body, request_error) = requests::JsonRequestBody::new(body, route, self.json_bytes_max(), room);
         let mut request = Request::post(&*route.call).body(body).expect("the path of a call");
         *request.headers_mut() = metadata(&parts.headers);
@@ -83,7 +84,7 @@ impl EtcdApi {
         let (parts, body) = request.into_parts();
         let permit = self.gateway_calls.clone().acquire_owned().await.expect("the semaphore is never closed");
         let response = self.clone().grpc_call(parts, body).await;
-        responses::into_json(response, route, request_error, permit, &self.account).await
+        responses::into_json(response, route, request_error, permit, &account).await
     }
 }
 

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use api_memory::{Account, Connection, Delivery, NoRoom, Stage, UNCOUNTED_BYTES_MAX};
+use api_memory::{Account, Delivery, NoRoom, Stage, UNCOUNTED_BYTES_MAX};
 use bytes::{Buf, Bytes, BytesMut};
 use http::header::{CONTENT_TYPE, HeaderName};
 use http::{HeaderMap, HeaderValue, Response};
@@ -86,18 +86,10 @@ impl Body {
             BodyContent::LongMessage(_) | BodyContent::Stream(_) | BodyContent::Lines(_) => 0,
             _ => return self,
         };
-        let mut work = account.empty(Stage::Work);
-        work.resize(made_bytes);
+        let work = account.count(Stage::Work, made_bytes);
         let is_lines = matches!(&self.0, BodyContent::Lines(source) if source.needs_whole_chunks());
         let delivery = Delivery::paced(self, work);
         Self(BodyContent::Paced(Box::new(if is_lines { delivery.unsplit() } else { delivery })))
-    }
-
-    /// Names the connection to close if the client stalls.
-    pub fn set_connection(&mut self, connection: &Connection) {
-        if let BodyContent::Paced(delivery) = &mut self.0 {
-            delivery.set_connection(connection);
-        }
     }
 
     /// The messages, if this is a stream. They are taken out of it.

@@ -36,7 +36,7 @@ where
         let next = requests.poll_bytes(cx);
         let length = if let Poll::Ready(Some(Ok(message))) = &next { message.len() } else { requests.buffer.len() };
         if length > UNCOUNTED_BYTES_MAX {
-            room.get_or_insert_with(|| account.empty(Stage::Body)).try_grow_to(length)?;
+            room.get_or_insert_with(|| account.empty(Stage::Data)).try_grow_to(length)?;
         }
         next
     };

@@ -73,10 +73,10 @@ impl EtcdApi {
         if txn.is_read_only() {
             let newest = read_only_txn::max_revision(&txn);
             let snapshot = self.latest_for(newest, validation::is_serializable(&request), deadline).await?;
-            let mut room = self.account.empty(Stage::Selection);
+            let mut room = self.account().empty(Stage::Data);
             let evaluate = || {
-                let result = read_only_txn::evaluate(&txn, &snapshot, &mut self.account.request_bytes_max());
-                let bytes = result.as_ref().map_or(0, |result| self.kept_bytes(&result.responses));
+                let result = read_only_txn::evaluate(&txn, &snapshot, &mut self.account().request_bytes_max());
+                let bytes = result.as_ref().map_or(0, |result| kept_bytes(&result.responses));
                 (result, bytes)
             };
             let result = Box::pin(room.add_made(deadline, evaluate)).await??;
@@ -106,20 +106,7 @@ impl EtcdApi {
     /// What the operations of an encoded transaction take once they are decoded.
     pub(crate) fn decoded_txn_bytes(&self, message: &[u8]) -> Result<usize, Status> {
         let bytes = api_memory::count_operations(message) * OPERATION_BYTES;
-        if bytes > self.account.request_bytes_max() { Err(Status::TOO_MANY_OPS) } else { Ok(bytes) }
-    }
-
-    /// What results keep in memory: pointers to live entries, and whole superseded ones.
-    fn kept_bytes(&self, responses: &[OpResponse]) -> usize {
-        let whole = |entries: &[Arc<Entry>]| entries.iter().map(|entry| entry.value_len()).sum();
-        let bytes = responses.iter().map(|response| match response {
-            OpResponse::Range(found) => self.account.selection_bytes(&found.entries),
-            OpResponse::Put(previous) => whole(previous.as_slice()),
-            OpResponse::Delete(_, previous) => whole(previous),
-            OpResponse::Txn(within) => self.kept_bytes(&within.responses),
-            OpResponse::PastRange(_) => 0,
-        });
-        bytes.sum::<usize>() + responses.len() * OPERATION_BYTES
+        if bytes > self.account().request_bytes_max() { Err(Status::TOO_MANY_OPS) } else { Ok(bytes) }
     }
 
     /// Commits a transaction through the log.
@@ -128,11 +115,8 @@ impl EtcdApi {
         match self.propose(Command::EtcdTxn(txn), deadline).await? {
             Outcome::Txn { revision, succeeded, responses: OpResponses(Some(responses)) } => {
                 let responses = Arc::try_unwrap(responses).unwrap_or_else(|shared| (*shared).clone());
-                let mut room = None;
-                let bytes = self.kept_bytes(&responses);
-                if bytes > api_memory::UNCOUNTED_BYTES_MAX {
-                    room.insert(self.account.empty(Stage::Selection)).resize(bytes);
-                }
+                let bytes = kept_bytes(&responses);
+                let room = (bytes > api_memory::UNCOUNTED_BYTES_MAX).then(|| self.account().count(Stage::Data, bytes));
                 Ok(AppliedTxn { revision, result: TxnResult { succeeded, responses }, room })
             }
             // It was applied while this member installed a Raft snapshot: its results are not known here.
@@ -142,6 +126,19 @@ impl EtcdApi {
             }
         }
     }
+}
+
+/// What results keep in memory: pointers to live entries, and whole superseded ones.
+fn kept_bytes(responses: &[OpResponse]) -> usize {
+    let whole = |entries: &[Arc<Entry>]| entries.iter().map(|entry| entry.value_len()).sum();
+    let bytes = responses.iter().map(|response| match response {
+        OpResponse::Range(found) => size_of_val(&found.entries[..]),
+        OpResponse::Put(previous) => whole(previous.as_slice()),
+        OpResponse::Delete(_, previous) => whole(previous),
+        OpResponse::Txn(within) => kept_bytes(&within.responses),
+        OpResponse::PastRange(_) => 0,
+    });
+    bytes.sum::<usize>() + responses.len() * OPERATION_BYTES
 }
 
 fn has_put(txn: &Txn) -> bool {

@@ -1,16 +1,19 @@
 //! Range requests, at the latest or an earlier revision.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api_memory::{PastError, Reservation, Stage};
+use api_memory::{NoRoom, PastError, Reservation, Stage};
 use api_proto::etcd::etcdserverpb as pb;
+use bytes::Bytes;
 use raft_state::store::{PastRead, PastState, ReadError};
 use raft_state::txn::{Bounds, RangeRead, RangeResult, Sort};
-use raft_state::{Revision, Snapshot};
+use raft_state::{Entry, KeyRange, RangeEnd, Revision, Snapshot};
 
 use super::{requests, responses, validation};
 use crate::EtcdApi;
 use crate::grpc::LazyMessage;
+use crate::messages::KeyValueForm;
 use crate::status::Status;
 
 /// How long a serializable read waits for a revision that this member has not applied: some heartbeats.
@@ -25,7 +28,8 @@ impl EtcdApi {
         if read.keys.is_single() && read.revision.is_none() {
             return Ok(responses::range(read.read(&latest), &request, self.header(current)));
         }
-        let (found, room) = Box::pin(self.read_range(&read, &latest, None, deadline)).await?;
+        let (found, room) =
+            Box::pin(self.read_range(&read, responses::form(&request), &latest, None, deadline)).await?;
         let mut response = responses::range(found, &request, self.header(current));
         response.room = Some(room);
         Ok(response)
@@ -48,30 +52,81 @@ impl EtcdApi {
         Ok(confirmed.unwrap_or(latest))
     }
 
-    /// Reads a range at its revision. Of an old revision it loads only the values that decide the result.
+    /// Reads a range at its revision. Of an old revision it keeps only the values that decide the result.
     pub(super) async fn read_range(
         &self,
         read: &RangeRead,
+        form: KeyValueForm,
         latest: &Snapshot,
         room: Option<Reservation>,
         deadline: Instant,
     ) -> Result<(RangeResult, Reservation), Status> {
         let revision = read.revision.unwrap_or(latest.revision());
         let mut past = PastRead::of(read.keys.clone(), revision);
+        let needs_values = !matches!(form, KeyValueForm::WithoutValueAndLease);
         if read.count_only {
             past.limit = 0;
         } else if read.limit > 0 && read.sort == Sort::default() && read.bounds == Bounds::default() {
             // One more key tells whether there are more.
             past.limit = usize::try_from(read.limit).unwrap_or(usize::MAX).saturating_add(1);
+        } else if revision < latest.revision() && (read.limit > 0 || !needs_values) {
+            return Box::pin(self.read_in_pages(read, needs_values, latest, past, room, deadline)).await;
         }
         let (state, mut room) = self.state_at(latest, past, room, deadline).await?;
         let find = || {
             let found = read.read(&state.snapshot);
-            let bytes = self.account.selection_bytes(&found.entries);
+            let bytes = size_of_val(&found.entries[..]);
             (found, bytes)
         };
         let found = room.add_made(deadline, find).await?;
         Ok((RangeResult { count: state.count.map_or(found.count, |count| count as u64), ..found }, room))
+    }
+
+    /// Reads an old revision of which little is returned. Of each page from disk it keeps what can be in the result.
+    async fn read_in_pages(
+        &self,
+        read: &RangeRead,
+        needs_values: bool,
+        latest: &Snapshot,
+        mut past: PastRead,
+        room: Option<Reservation>,
+        deadline: Instant,
+    ) -> Result<(RangeResult, Reservation), Status> {
+        let mut room = room.unwrap_or_else(|| self.account().empty(Stage::Data));
+        let held_bytes = room.bytes();
+        let bytes_max = room.account().request_bytes_max();
+        past.bytes_max = bytes_max / 4;
+        let limit = if read.limit == 0 { usize::MAX } else { usize::try_from(read.limit).unwrap_or(usize::MAX) };
+        let mut found = RangeResult::default();
+        loop {
+            let state;
+            (state, room) = self.state_at(latest, past.clone(), Some(room), deadline).await?;
+            let next = state.cut_after.as_ref().map(|last| Bytes::from([last, &b"\0"[..]].concat()));
+            let end = next.clone().map_or(past.keys.end.clone(), RangeEnd::Before);
+            let keys = KeyRange { start: past.keys.start.clone(), end };
+            let page = RangeRead { keys, ..read.clone() }.read(&state.snapshot);
+            drop(state);
+
+            let strip = |entry: Arc<Entry>| match needs_values || Arc::strong_count(&entry) > 1 {
+                true => entry,
+                false => Arc::new(entry.without_value()),
+            };
+            found.entries.extend(page.entries.into_iter().map(strip));
+            read.sort.order(&mut found.entries);
+            found.count += page.count;
+            found.more |= page.more || found.entries.len() > limit;
+            found.entries.truncate(limit);
+
+            // The store shares the other entries.
+            let own = found.entries.iter().filter(|entry| Arc::strong_count(entry) == 1);
+            let kept_bytes = own.map(|entry| entry.size_bytes()).sum::<usize>() + size_of_val(&found.entries[..]);
+            room.resize(held_bytes + kept_bytes);
+            match next {
+                None => return Ok((found, room)),
+                Some(_) if room.bytes() > bytes_max => return Err(NoRoom::TooLarge.into()),
+                Some(next) => past.keys.start = next,
+            }
+        }
     }
 
     /// A part of the state at a revision. `room` is what the request holds already, and grows.
@@ -85,7 +140,7 @@ impl EtcdApi {
         room: Option<Reservation>,
         deadline: Instant,
     ) -> Result<(PastState, Reservation), Status> {
-        let room = room.unwrap_or_else(|| self.account.empty(Stage::Selection));
+        let room = room.unwrap_or_else(|| self.account().empty(Stage::Data));
         let revision = read.revision;
         if revision > latest.revision() {
             return Err(Status::FUTURE_REVISION);

@@ -38,7 +38,7 @@ impl EtcdApi {
         }
         let latest = self.latest_for(read.revision, request.serializable, deadline).await?;
         let header = self.header(latest.revision());
-        let (found, room) = self.read_range(&read, &latest, None, deadline).await?;
+        let (found, room) = self.read_range(&read, responses::form(&request), &latest, None, deadline).await?;
         Ok(Box::new(RangeFrameStream {
             entries: found.entries.into_iter(),
             last: Some(pb::RangeResponse {

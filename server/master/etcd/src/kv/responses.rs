@@ -72,7 +72,8 @@ impl EtcdApi {
             match response {
                 OpResponse::PastRange(read) => {
                     let (found, grown) =
-                        Box::pin(self.read_range(read, &self.store.snapshot(), room, deadline)).await?;
+                        Box::pin(self.read_range(read, KeyValueForm::Whole, &self.store.snapshot(), room, deadline))
+                            .await?;
                     *response = OpResponse::Range(found);
                     room = Some(grown);
                 }

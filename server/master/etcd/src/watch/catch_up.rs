@@ -25,7 +25,7 @@ pub(super) async fn run(hub: Arc<WatchHub>, store: Arc<dyn Store>, watcher: Arc<
     }
     let mut cursor = store.watch_from(&watcher.prefix(), position + 1);
     if let Ok(cursor) = &mut cursor {
-        cursor.limit_disk_reads(Arc::new(hub.account.clone()));
+        cursor.limit_disk_reads(Arc::new(watcher.room.account().clone()));
     }
     let ended = match cursor {
         Ok(mut cursor) => loop {
@@ -84,18 +84,19 @@ async fn queue_next(hub: &WatchHub, cursor: &mut dyn Cursor, watcher: &Arc<Watch
             return Err(WatchError::Compacted { requested: revision, floor: revision + 1 });
         }
         if collecting.is_none() {
-            collecting = Some(hub.account.wait_for_readers(hub.collecting.lock()).await);
+            collecting = Some(watcher.room.account().wait_for_readers(hub.collecting.lock()).await);
         }
     };
 
     // With room for its events, a watch does not keep the others waiting for its client.
-    let room = collecting.as_ref().and_then(|_| hub.account.try_reserve_spare(Stage::Selection, bytes));
-    if room.is_some() {
-        drop(collecting.take());
-    }
+    let account = watcher.room.account();
+    let _room = collecting.map(|lock| match account.try_reserve(Stage::Data, bytes) {
+        Some(room) => (room, None),
+        None => (account.count(Stage::Data, bytes), Some(lock)),
+    });
     if let Some(last) = events.last().map(Arc::downgrade) {
         watcher.queue.events(watcher.clone(), progress, events);
-        // The cursor's permit, the room or the lock covers the events until they are sent.
+        // The cursor's permit or the room covers the events until they are sent.
         watcher.queue.wait_until(|| last.strong_count() == 0).await;
     }
     Ok(progress)

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use api_memory::Account;
 use parking_lot::Mutex;
 use raft_state::store::{Cursor, EventBatch, Store, WatchError};
 use raft_state::{Event, Revision};
@@ -26,8 +25,6 @@ const REVISION_MEMORY_SHARE: usize = 8;
 /// Follows the store's events and passes them to the synced watches.
 pub(crate) struct WatchHub {
     store: Weak<dyn Store>,
-    /// Counts what unsynced watches read from disk.
-    pub(super) account: Account,
     state: Mutex<HubState>,
     /// Notified when a watch is synced.
     synced: Notify,
@@ -65,11 +62,10 @@ struct HubState {
 
 impl WatchHub {
     /// Starts a task that follows a store until it is dropped.
-    pub(crate) fn start(store: &Arc<dyn Store>, account: Account) -> Arc<Self> {
+    pub(crate) fn start(store: &Arc<dyn Store>) -> Arc<Self> {
         let position = store.snapshot().revision();
         let hub = Arc::new(Self {
             store: Arc::downgrade(store),
-            account,
             state: Mutex::new(HubState { position, ..HubState::default() }),
             synced: Notify::new(),
             advanced: Notify::new(),

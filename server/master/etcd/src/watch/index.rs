@@ -14,13 +14,16 @@ struct IndexedWatcher {
     from: Revision,
 }
 
+/// By serial number: a client that leaves may take thousands of watches of one key with it.
+type Watchers = BTreeMap<u64, IndexedWatcher>;
+
 /// The synced watches.
 #[derive(Default)]
 pub(super) struct Index {
-    keys: HashMap<Bytes, Vec<IndexedWatcher>>,
+    keys: HashMap<Bytes, Watchers>,
     /// By length and prefix: there are few different lengths.
-    prefixes: BTreeMap<usize, HashMap<Bytes, Vec<IndexedWatcher>>>,
-    ranges: Vec<IndexedWatcher>,
+    prefixes: BTreeMap<usize, HashMap<Bytes, Watchers>>,
+    ranges: Watchers,
 }
 
 impl Index {
@@ -34,14 +37,12 @@ impl Index {
             RangeKind::Prefix(prefix) => self.prefixes.entry(prefix.len()).or_default().entry(prefix).or_default(),
             RangeKind::Range => &mut self.ranges,
         };
-        watchers.push(IndexedWatcher { watcher, from });
+        watchers.insert(watcher.serial, IndexedWatcher { watcher, from });
     }
 
     pub(super) fn remove(&mut self, watcher: &Watcher) {
-        let leave = |watchers: &mut Vec<IndexedWatcher>| {
-            if let Some(at) = watchers.iter().position(|indexed| indexed.watcher.serial == watcher.serial) {
-                watchers.swap_remove(at);
-            }
+        let leave = |watchers: &mut Watchers| {
+            watchers.remove(&watcher.serial);
             watchers.is_empty()
         };
         match range_kind(&watcher.keys) {
@@ -67,8 +68,8 @@ impl Index {
 
     /// Calls `found` with every watch that matches a key and does not have the revision yet.
     pub(super) fn for_each_match(&self, key: &[u8], revision: Revision, mut found: impl FnMut(&Arc<Watcher>)) {
-        let mut visit = |watchers: &[IndexedWatcher]| {
-            for indexed in watchers.iter().filter(|indexed| revision >= indexed.from) {
+        let mut visit = |watchers: &Watchers| {
+            for indexed in watchers.values().filter(|indexed| revision >= indexed.from) {
                 found(&indexed.watcher);
             }
         };
@@ -81,7 +82,7 @@ impl Index {
                 visit(watchers);
             }
         }
-        for indexed in self.ranges.iter().filter(|indexed| revision >= indexed.from) {
+        for indexed in self.ranges.values().filter(|indexed| revision >= indexed.from) {
             if indexed.watcher.keys.contains(key) {
                 found(&indexed.watcher);
             }
@@ -92,7 +93,7 @@ impl Index {
     pub(super) fn drain(&mut self) -> Vec<Arc<Watcher>> {
         let Self { keys, prefixes, ranges } = std::mem::take(self);
         let watchers = keys.into_values().chain(prefixes.into_values().flat_map(HashMap::into_values)).flatten();
-        watchers.chain(ranges).map(|indexed| indexed.watcher).collect()
+        watchers.chain(ranges).map(|(_, indexed)| indexed.watcher).collect()
     }
 }
 

@@ -112,6 +112,11 @@ impl SendQueue {
         state.closed || (state.bytes < QUEUED_BYTES_MAX && state.items.len() < QUEUED_ITEMS_MAX)
     }
 
+    /// Whether the client keeps sending requests without reading their responses. Each of its watches may have a few.
+    pub(super) fn is_flooded(&self, watches: usize) -> bool {
+        self.state.lock().items.len() > 2 * (QUEUED_ITEMS_MAX + watches)
+    }
+
     /// Waits until the stream is not slow.
     pub(super) async fn wait_for_room(&self) {
         self.wait_until(|| self.has_room()).await;

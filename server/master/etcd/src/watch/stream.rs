@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use api_memory::Account;
 use api_proto::etcd::etcdserverpb as pb;
 use bytes::Bytes;
 use panic_boundary::{Part, contain};
@@ -27,6 +28,8 @@ use crate::status::Status;
 const LEADERLESS_MAX: Duration = Duration::from_secs(2);
 /// The id in progress notifications of a whole stream, and for a watch that was refused: etcd's `InvalidWatchID`.
 const INVALID_WATCH_ID: i64 = -1;
+/// A watch with its places in the stream and the index, and the task that it has while it is unsynced.
+const WATCH_BYTES: usize = 2 << 10;
 
 impl EtcdApi {
     pub(crate) fn watch<B>(self: &Arc<Self>, body: B, needs_leader: bool, caller: Caller) -> Box<dyn FrameStream>
@@ -39,6 +42,7 @@ impl EtcdApi {
         let requests = Requests::new(body, bytes_max);
         let stream = RequestStream {
             api: self.clone(),
+            account: self.account(),
             queue: queue.clone(),
             watches: HashMap::new(),
             next_id: 0,
@@ -70,6 +74,7 @@ impl Drop for ResponseStream {
 /// The request side.
 struct RequestStream {
     api: Arc<EtcdApi>,
+    account: Account,
     queue: Arc<SendQueue>,
     watches: HashMap<i64, Arc<Watcher>>,
     next_id: i64,
@@ -104,6 +109,10 @@ impl RequestStream {
             self.send_requested_progress();
             tokio::select! {
                 request = requests.next::<pb::WatchRequest>(), if listening => match request {
+                    Some(Ok(_)) if queue.is_flooded(self.watches.capacity()) => {
+                        queue.end(Err(Status::TOO_MANY_REQUESTS));
+                        break;
+                    }
                     Some(Ok(request)) => {
                         if let Err(panic) = contain(Part::Request, || self.request(request)) {
                             queue.end(Err(panic.into()));
@@ -181,13 +190,16 @@ impl RequestStream {
             Ok(start) => start,
             Err(_) => return Err(Status::COMPACTED.message.into_owned()),
         };
+        let room = self.account.open(WATCH_BYTES + request.key.len() + request.range_end.len());
+        let room = room.map_err(|refusal| Status::from(refusal).message.into_owned())?;
         // An empty key means the lowest one, a zero byte.
         let key = if request.key.is_empty() { Bytes::from_static(&[0]) } else { request.key.clone() };
         let access = self.api.access(&self.caller, &self.api.store.snapshot());
         let permitted = access.and_then(|access| access.read(&key, &request.range_end));
         // etcd's client recognises an invalid token by this message, and gets a new one.
         permitted.map_err(|Status { code, message }| format!("rpc error: code = {code:?} desc = {message}"))?;
-        let keys = KeyRange::etcd(key, request.range_end.clone());
+        // Copied, because each key would keep the connection's read buffer alive.
+        let keys = KeyRange::etcd(Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&request.range_end));
         if keys.is_empty() {
             return Err("mvcc: watcher range is empty".to_owned());
         }
@@ -204,6 +216,7 @@ impl RequestStream {
             fragment: request.fragment,
             wants_progress: request.progress_notify,
             queue: self.queue.clone(),
+            room,
             is_synced: AtomicBool::new(false),
             has_sent: AtomicBool::new(false),
             canceled: AtomicBool::new(false),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use api_memory::Reservation;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raft_state::{Event, KeyRange, RangeEnd, Revision};
@@ -26,6 +27,8 @@ pub(super) struct Watcher {
     pub(super) fragment: bool,
     pub(super) wants_progress: bool,
     pub(super) queue: Arc<SendQueue>,
+    /// Covers the watch. Its account also counts what the watch reads from disk.
+    pub(super) room: Reservation,
     /// Whether it gets its events from the hub.
     pub(super) is_synced: AtomicBool,
     /// Whether it got events since the last periodic progress notification.

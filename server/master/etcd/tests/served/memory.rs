@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api_memory::Pool;
+use api_memory::{Pool, PoolSize};
 use api_proto::etcd::{etcdserverpb as pb, mvccpb};
 use pb::request_op::Request;
 use pb::response_op::Response;
@@ -17,7 +17,7 @@ const VALUE_BYTES: usize = 300_000;
 /// 12 MB of values behind a pool of 8 MiB.
 async fn filled() -> (TestServer, Arc<Solo>) {
     let pool = Arc::<Pool>::default();
-    pool.resize(8 << 20, false);
+    pool.resize(PoolSize::of(8 << 20));
     let store = Solo::new();
     let server = TestServer::in_pool(pool, store.clone(), None, Settings::default());
     for number in 0..KEYS {
@@ -102,6 +102,15 @@ async fn a_range_of_too_many_old_versions_needs_a_limit() {
     let page: pb::RangeResponse = pages.next().await.unwrap();
     drop(pages);
     assert_eq!((page.kvs.len(), page.more, page.count), (10, true, KEYS.into()));
+
+    let keys = pb::RangeRequest { keys_only: true, ..before.clone() };
+    let keys: pb::RangeResponse = server.call("/etcdserverpb.KV/Range", keys).await.unwrap();
+    assert!(keys.kvs.iter().map(|kv| kv.key[1]).eq(0..KEYS) && !keys.more);
+    let last =
+        pb::RangeRequest { limit: 1, sort_order: pb::range_request::SortOrder::Descend.into(), ..before.clone() };
+    let last: pb::RangeResponse = server.responses("/etcdserverpb.KV/Range", last).await.next().await.unwrap();
+    assert_eq!((last.kvs.len(), last.more, last.count), (1, true, KEYS.into()));
+    assert!(last.kvs[0].value == vec![KEYS - 1; VALUE_BYTES]);
 
     let put = pb::PutRequest { key: "other".into(), ..Default::default() };
     let ops = [Request::RequestPut(put), Request::RequestRange(before.clone())];

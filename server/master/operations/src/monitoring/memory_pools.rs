@@ -1,20 +1,21 @@
 //! The pools of a master's memory: their sizes, their metric, and the last guard.
 //!
 //! Sizes follow the memory limit. The guard compares the heap with that limit, because the pools count estimates, and a snapshot
-//! that is being installed takes a second copy of the store. Near the limit the cache is dropped, and large requests get less room.
+//! that is being installed takes a second copy of the store. Near the limit the cache is dropped, and clients get less room.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use api_memory::Pool;
+use api_memory::{HeapLevel, Pool, PoolSize};
 use api_rest::Api;
 use raft_node::Node;
 use raft_state::store::Store;
 use raft_state::store::memory_budget::default_budget;
-use trireme_process::heap;
+use trireme_process::memory_limit::memory_limit_bytes;
+use trireme_process::{heap, open_files};
 
-use super::memory_limit::memory_limit_bytes;
+use super::memory_share::MemoryShare;
 
 /// A limit can change while the master runs, and clients can write a hundred MB in this time.
 const READ_LIMIT_EVERY: Duration = Duration::from_secs(1);
@@ -60,14 +61,22 @@ impl MemoryPools {
     pub const METRIC: &str = "trireme_memory_pool_bytes";
     /// Its description.
     pub const HELP: &str = "Used bytes and capacity of each memory pool, and of the whole heap";
+    /// The name of the metric whose label `client` names the cause of a shortage.
+    pub const SHORTAGE_METRIC: &str = "trireme_memory_shortage_client_bytes";
+    /// Its description.
+    pub const SHORTAGE_HELP: &str =
+        "Memory of the client that held most, for five minutes after a refusal or a closed connection";
 
     /// Sizes the pools for as long as it runs. It also keeps the limit in the member's metrics, from where the leader gets it.
-    pub async fn guard(self) {
+    pub async fn guard(self, shares_machine: bool) {
+        let mut share = MemoryShare::default();
+        let mut is_under_pressure = false;
         let mut limit_read_at: Option<Instant> = None;
         loop {
             if limit_read_at.is_none_or(|at| at.elapsed() >= READ_LIMIT_EVERY) {
                 limit_read_at = Some(Instant::now());
-                if let Some(bytes) = memory_limit_bytes() {
+                let limit = if shares_machine { share.update(&self.node) } else { memory_limit_bytes() };
+                if let Some(bytes) = limit {
                     self.node.metrics().memory_limit_bytes.store(bytes, Relaxed);
                 }
             }
@@ -78,7 +87,7 @@ impl MemoryPools {
                 if heap > heap_threshold(self.limit(), true) {
                     heap = heap::live_bytes().unwrap_or(heap);
                 }
-                self.resize(heap);
+                is_under_pressure = self.resize(heap, is_under_pressure);
                 let free = heap_threshold(self.limit(), false).saturating_sub(heap);
                 pause = pause.min(Duration::from_millis(PAUSE_MIN_MS.max(free / GROWTH_BYTES_PER_MS)));
             }
@@ -90,25 +99,58 @@ impl MemoryPools {
         self.node.metrics().memory_limit_bytes.load(Relaxed)
     }
 
-    fn resize(&self, heap_bytes: u64) {
+    /// Returns whether the heap is under pressure.
+    fn resize(&self, heap_bytes: u64, was_under_pressure: bool) -> bool {
         let limit_bytes = self.limit();
-        let was_under_pressure = self.requests.is_under_pressure();
         let is_under_pressure = heap_bytes > heap_threshold(limit_bytes, was_under_pressure);
         match (was_under_pressure, is_under_pressure) {
             (false, true) => {
-                tracing::warn!(heap_bytes, limit_bytes, "memory is nearly used up: limiting large requests")
+                tracing::warn!(
+                    heap_bytes,
+                    limit_bytes,
+                    "memory is nearly used up: shrinking the cache and the pool of requests"
+                )
             }
             (true, false) => tracing::info!(heap_bytes, limit_bytes, "memory is free again"),
             _ => {}
         }
-        let is_critical = heap_bytes > limit_bytes.saturating_sub(CODE_BYTES) / 100 * CRITICAL_PERCENT;
-        if was_under_pressure && is_critical && self.requests.disconnect_slowest() {
-            tracing::warn!(heap_bytes, limit_bytes, "memory is used up: disconnecting the slowest reader");
-        }
-        self.requests.resize(request_bytes(limit_bytes) as usize, is_under_pressure);
         if let Some(api) = &self.api {
-            api.cache.set_capacity(self.cache_bytes() as usize);
+            let divisor = if is_under_pressure { PRESSURE_CACHE_DIVISOR } else { 1 };
+            api.cache.set_capacity((self.cache_bytes() / divisor) as usize);
         }
+        // Dropping the cache may be enough, so clients pay only from the next look.
+        if is_under_pressure && !was_under_pressure {
+            return true;
+        }
+
+        self.requests.resize(self.request_pool(heap_bytes));
+        self.requests.relieve(match heap_bytes / (limit_bytes.saturating_sub(CODE_BYTES) / 100).max(1) {
+            ..PRESSURE_BEGINS_PERCENT => HeapLevel::Normal,
+            PRESSURE_BEGINS_PERCENT..CRITICAL_PERCENT => HeapLevel::High,
+            CRITICAL_PERCENT.. => HeapLevel::Critical,
+        });
+        is_under_pressure
+    }
+
+    /// 25 % of the memory beyond the base, and what the store does not use of its 40 %, as far as the heap has room for that.
+    fn request_pool(&self, heap_bytes: u64) -> PoolSize {
+        let budget = default_budget(self.limit());
+        let nominal = budget / 8 * 5;
+        let lent =
+            self.node.memory_usage().map_or(0, |store| budget.min(store.budget_bytes).saturating_sub(store.used_bytes));
+        let by_heap =
+            (self.requests.used_bytes() as u64 + heap_threshold(self.limit(), false)).saturating_sub(heap_bytes);
+        PoolSize {
+            nominal_bytes: nominal as usize,
+            capacity_bytes: by_heap.clamp(nominal / 4, nominal + lent) as usize,
+            connections_max: open_files::limit(),
+        }
+    }
+
+    /// The label, escaped, and the value of the metric of shortages.
+    pub fn shortage(&self) -> Option<(String, u64)> {
+        let shortage = self.requests.shortage()?;
+        Some((shortage.client.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n"), shortage.bytes as u64))
     }
 
     /// The rows of the metric.
@@ -126,14 +168,8 @@ impl MemoryPools {
     /// 10 % of the memory beyond the base, where the store has 40 %. A lower budget says that less memory is free, and lowers this too.
     fn cache_bytes(&self) -> u64 {
         let by_budget = self.node.memory_usage().map_or(u64::MAX, |store| CACHE_BYTES_MIN.max(store.budget_bytes / 4));
-        let bytes = by_budget.min(default_budget(self.limit()) / 4);
-        bytes / if self.requests.is_under_pressure() { PRESSURE_CACHE_DIVISOR } else { 1 }
+        by_budget.min(default_budget(self.limit()) / 4)
     }
-}
-
-/// 25 % of the memory beyond the base, where the store has 40 %.
-fn request_bytes(limit_bytes: u64) -> u64 {
-    default_budget(limit_bytes) / 8 * 5
 }
 
 fn heap_threshold(limit_bytes: u64, is_under_pressure: bool) -> u64 {

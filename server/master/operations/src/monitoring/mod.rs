@@ -6,8 +6,8 @@ pub mod cluster;
 mod history;
 pub mod lineage;
 mod master_status;
-mod memory_limit;
 mod memory_pools;
+mod memory_share;
 pub mod other_clusters;
 pub mod report;
 mod sampler;
@@ -26,7 +26,6 @@ use raft_state::store::Store;
 use trireme_metrics::routes::{METRICS, encode, observers_only};
 
 pub use master_status::{ManagerMetrics, MasterStatus, StatusParts};
-pub use memory_limit::memory_limit_bytes;
 pub use memory_pools::{MemoryPools, PoolUsage};
 
 /// A master's routes.

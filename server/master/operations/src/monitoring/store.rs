@@ -173,7 +173,12 @@ impl StoreMetrics {
 
     fn memory(&self, encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> Written {
         let limit = self.node.metrics().memory_limit_bytes.load(Ordering::Relaxed);
-        gauge(encoder, "trireme_memory_limit_bytes", "Memory of this master's machine or cgroup", limit)?;
+        gauge(
+            encoder,
+            "trireme_memory_limit_bytes",
+            "Memory of this master's machine or cgroup, or its share of that",
+            limit,
+        )?;
         if let Some(usage) = self.node.memory_usage() {
             gauge(encoder, "trireme_store_size_bytes", "Size of all live keys and values", usage.used_bytes)?;
             let help = "Size at which writes that grow the store are refused";
@@ -184,6 +189,15 @@ impl StoreMetrics {
             for (quantity, bytes) in [("used", pool.used_bytes), ("capacity", pool.capacity_bytes)] {
                 ConstGauge::new(bytes).encode(pools.encode_family(&[("pool", pool.name), ("quantity", quantity)])?)?;
             }
+        }
+        let mut shortage = encoder.encode_descriptor(
+            MemoryPools::SHORTAGE_METRIC,
+            MemoryPools::SHORTAGE_HELP,
+            None,
+            MetricType::Gauge,
+        )?;
+        if let Some((client, bytes)) = self.memory.shortage() {
+            ConstGauge::new(bytes).encode(shortage.encode_family(&[("client", client)])?)?;
         }
         let help = "Size of the 50 largest pairs of resource and namespace";
         let mut sizes = encoder.encode_descriptor("trireme_store_resource_bytes", help, None, MetricType::Gauge)?;

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use api_memory::Account;
 use futures::future::BoxFuture;
 use http::{Extensions, Request};
 use hyper::body::Incoming;
@@ -32,6 +33,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 use trireme_https::drained_body;
+use trireme_https::https_server::until_evicted;
 use trireme_net::cork::cork;
 use trireme_net::graceful_shutdown::{self, LastAnswer, first_bytes};
 use trireme_net::is_grpc;
@@ -112,10 +114,17 @@ impl EtcdPort {
             let Self { listener, tls, audience } = self;
             let connection = |socket: Socket| {
                 let tls = tls.as_ref().map(|latest| latest.borrow().clone());
-                let service =
-                    ConnectionService { api: api.clone(), audience, tracing: tracing.clone(), stop: stop.clone() };
+                let address = if let Socket::Left(tcp) = &socket { tcp.peer_addr().ok() } else { None };
+                let account = api.memory.connect(address.map(|address| address.ip()));
+                let service = ConnectionService {
+                    api: api.clone(),
+                    account: account.clone(),
+                    audience,
+                    tracing: tracing.clone(),
+                    stop: stop.clone(),
+                };
                 let revocations = revocations.clone();
-                async move {
+                let served = async move {
                     if let Socket::Left(tcp) = &socket {
                         trireme_net::tcp::set_options(tcp)?;
                     }
@@ -123,7 +132,8 @@ impl EtcdPort {
                         Some(tls) => serve_tls(socket, tls, &revocations, service).await,
                         None => serve(socket, service, None).await,
                     }
-                }
+                };
+                until_evicted(account, Box::pin(served))
             };
             if let Listener::Tcp(listener) = listener {
                 let connections =
@@ -164,6 +174,7 @@ fn parse(url: &str) -> Result<(bool, SocketAddr)> {
 /// What serves a connection.
 struct ConnectionService {
     api: Arc<EtcdApi>,
+    account: Account,
     audience: Audience,
     /// Chooses which calls are traced.
     tracing: Option<TraceSampler>,
@@ -224,6 +235,7 @@ async fn serve_tls(
         certificate.map(|der| Certificate::parse(der).context("an unreadable certificate")).transpose()?;
     let Some(certificate) = certificate else { return serve(Guarded::anonymous(stream), service, None).await };
     let (stream, validity) = revocations.guard(stream, &certificate);
+    service.account.set_user(&certificate.user);
     let is_administrator = !certificate.user.is_empty() && certificate.is_in(ADMINISTRATORS);
     let name = (!certificate.user.is_empty()).then(|| CommonName(certificate.user.into()));
     serve(stream, service, Some(Arc::new(Client { validity, is_administrator, name }))).await
@@ -233,19 +245,17 @@ async fn serve<S>(stream: S, service: ConnectionService, client: Option<Arc<Clie
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let ConnectionService { api, audience, tracing, mut stop } = service;
+    let ConnectionService { api, account, audience, tracing, mut stop } = service;
     let mut stream = Counted(stream, api.traffic.clone());
     let Some((protocol, first)) = first_bytes(&mut stream, SILENCE_MAX, &mut stop).await? else { return Ok(()) };
     let streams_max = api.streams_max();
     let last_answer = LastAnswer::new(protocol, &stop);
-    let reader = api_memory::Connection::default();
-    let watched = reader.clone();
     let service = service_fn(move |request: Request<Incoming>| {
         let is_grpc = is_grpc(&request);
         // gRPC's clients expect the reset that follows an early answer.
         let mut request = request.map(|body| drained_body::drain_if(!is_grpc, body));
         let (api, last_answer, client) = (api.clone(), last_answer.clone(), client.clone());
-        let reader = reader.clone();
+        request.extensions_mut().insert(account.for_request());
         let span = tracing.as_ref().and_then(|tracing| tracing.begin_call(&request));
         async move {
             if audience == Audience::Monitoring {
@@ -270,7 +280,6 @@ where
                 None => call.await,
             };
             let mut response = response.unwrap_or_else(|panic| EtcdApi::panicked(is_grpc, panic));
-            response.body_mut().set_connection(&reader);
             last_answer.mark(&mut response);
             Ok(response)
         }
@@ -293,11 +302,7 @@ where
     let stream = TokioIo::new(AuthorityRewriter::new(stream, &first));
     let connection =
         graceful_shutdown::serve(builder.serve_connection_with_upgrades(stream, service).into_owned(), protocol, stop);
-    tokio::select! {
-        biased;
-        ended = ConnectionTask::new(Box::pin(cork.run(connection)), calls) => ended.map_err(|error| anyhow!(error)),
-        () = watched.stalled() => bail!("the client does not read, and other requests need its memory"),
-    }
+    ConnectionTask::new(Box::pin(cork.run(connection)), calls).await.map_err(|error| anyhow!(error))
 }
 
 #[cfg(test)]

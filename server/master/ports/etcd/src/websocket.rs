@@ -23,6 +23,10 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::frame::Frame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
+use trireme_https::https_server::until_evicted;
+
+/// Most requests fit. The default would take more than a connection counts in the pool of memory.
+const READ_BUFFER_BYTES: usize = 4 << 10;
 
 /// Whether a request opens a WebSocket.
 pub(crate) fn is_requested<B>(request: &Request<B>) -> bool {
@@ -46,14 +50,16 @@ pub(crate) fn accept<B>(api: Arc<EtcdApi>, mut request: Request<B>) -> Response<
         parts.headers.insert(AUTHORIZATION, token);
         response = response.header(SEC_WEBSOCKET_PROTOCOL, "Bearer");
     }
-    tokio::spawn(contain_future(Part::Request, Box::pin(serve(api, parts, upgrade))));
+    let served = until_evicted(api.account_of(&parts), Box::pin(serve(api, parts, upgrade)));
+    tokio::spawn(contain_future(Part::Request, Box::pin(served)));
     response.body(Body::default()).expect("valid headers")
 }
 
 /// Ends when the call does, or the client leaves.
 async fn serve(api: Arc<EtcdApi>, parts: Parts, upgrade: OnUpgrade) -> Result<()> {
     let limit = Some(api.json_bytes_max());
-    let config = WebSocketConfig::default().max_message_size(limit).max_frame_size(limit);
+    let config =
+        WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES).max_message_size(limit).max_frame_size(limit);
     let socket = WebSocketStream::from_raw_socket(TokioIo::new(upgrade.await?), Role::Server, Some(config)).await;
     let (mut outgoing, mut incoming) = socket.split();
     let (requests, mut queued) = mpsc::channel(1);

@@ -26,14 +26,14 @@ mod txn;
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use api_memory::{Account, Pool};
+use api_memory::{Account, STREAM_BYTES};
 use api_proto::v1;
 use api_proto::v1::cluster_server::ClusterServer;
 use api_proto::v1::maintenance_server::MaintenanceServer;
 use api_proto::v1::objects_server::ObjectsServer;
 use api_proto::v1::store_server::StoreServer;
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use raft_node::Node;
@@ -64,8 +64,6 @@ pub struct Options {
     pub source: BackupSource,
     /// What joining masters get.
     pub credentials: Arc<JoinCredentials>,
-    /// The memory of requests, which the other APIs of this process share.
-    pub memory: Arc<Pool>,
 }
 
 /// The routes of all services, without a fallback: other paths belong to the Kubernetes API.
@@ -82,23 +80,17 @@ pub fn router(options: &Options) -> anyhow::Result<Router> {
     };
     let reflection_v1 = reflection().build_v1()?.max_decoding_message_size(request_body::SMALL_BYTES_MAX);
     let reflection_v1alpha = reflection().build_v1alpha()?.max_decoding_message_size(request_body::SMALL_BYTES_MAX);
-    let account = options.memory.account();
     let store = StoreServer::new(store::Service::new(
         options.node.clone(),
         options.source.keyring.clone(),
         options.registry_is_free,
-        account.clone(),
     ))
     .max_decoding_message_size(request_body::REQUEST_BYTES_MAX);
-    let maintenance = MaintenanceServer::new(maintenance::Service::new(
-        options.node.clone(),
-        options.source.clone(),
-        account.clone(),
-    ));
+    let maintenance = MaintenanceServer::new(maintenance::Service::new(options.node.clone(), options.source.clone()));
     let cluster = ClusterServer::new(cluster::Service::new(options.node.clone(), options.credentials.clone()));
     let router = serve(serve(serve(Router::new(), store), maintenance), cluster);
     let router = serve(serve(serve(router, reflection_v1), reflection_v1alpha), health);
-    Ok(router.route_layer(middleware::from_fn_with_state(account, authorize)))
+    Ok(router.route_layer(middleware::from_fn(authorize)).route_layer(middleware::from_fn(count_stream)))
 }
 
 /// The routes of `trireme.v1.Objects`. The API's own filters see every call.
@@ -117,8 +109,25 @@ where
     router.route_service(&format!("/{}/{{*method}}", S::NAME), service)
 }
 
+/// The account of a call's connection.
+fn account(call: &http::Extensions) -> Account {
+    call.get().cloned().expect("the server adds it to each request")
+}
+
+/// Counts a call that can stay open for ever.
+async fn count_stream(request: Request, next: Next) -> Response {
+    let path = request.uri().path();
+    if !path.ends_with("/Watch") && !path.starts_with("/grpc.reflection.") {
+        return next.run(request).await;
+    }
+    match account(request.extensions()).open(STREAM_BYTES) {
+        Ok(open) => next.run(request).await.map(|body| response_body::holding(body, open)),
+        Err(refusal) => rest_call::no_room(refusal).into_http(),
+    }
+}
+
 /// Authorizes a call by the client's groups.
-async fn authorize(State(account): State<Account>, request: Request, next: Next) -> Response {
+async fn authorize(request: Request, next: Next) -> Response {
     let path = request.uri().path();
     if path.starts_with("/grpc.health.") || FOR_JOINERS.contains(&path) {
         return request_body::read_small(request, next).await;
@@ -129,6 +138,8 @@ async fn authorize(State(account): State<Account>, request: Request, next: Next)
             return next.run(gzip::inflate(request, request_body::SMALL_BYTES_MAX)).await;
         }
         Some(identity) if identity.is_in("system:masters") => {
+            let account = account(request.extensions());
+            account.set_user(&identity.user);
             match request_body::read_large(account, request, next).await {
                 Ok(response) => return response,
                 Err(refusal) => status::mark_not_applied(refusal),

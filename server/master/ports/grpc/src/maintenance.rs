@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api_memory::{Account, Stage};
+use api_memory::Stage;
 use api_proto::v1;
 use futures::stream::BoxStream;
 use raft_node::Node;
@@ -13,18 +13,17 @@ use trireme_backup::BackupSource;
 
 use crate::deadline::deadline;
 use crate::rest_call::no_room;
-use crate::{audit, backup, join, response_body, status};
+use crate::{account, audit, backup, join, response_body, status};
 
 /// The service.
 pub(super) struct Service {
     node: Arc<Node>,
     source: BackupSource,
-    account: Account,
 }
 
 impl Service {
-    pub(super) fn new(node: Arc<Node>, source: BackupSource, account: Account) -> Self {
-        Self { node, source, account }
+    pub(super) fn new(node: Arc<Node>, source: BackupSource) -> Self {
+        Self { node, source }
     }
 }
 
@@ -38,7 +37,8 @@ impl v1::maintenance_server::Maintenance for Service {
             join::require_certified_administrator(&request, "a backup with the keys of Secrets")?;
         }
         let until = deadline(request.metadata());
-        let room = self.account.reserve(Stage::Selection, backup::AHEAD_BYTES, until).await.map_err(no_room)?;
+        let room =
+            account(request.extensions()).reserve(Stage::Data, backup::AHEAD_BYTES, until).await.map_err(no_room)?;
         let read = self.node.read(ReadLevel::Linearizable, until).await;
         let snapshot = read.map_err(|error| status::from_read_error(&error))?;
         let history = self.node.history_table().filter(|_| request.get_ref().history);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_memory::{Account, BodyError, Connection, Stage};
+use api_memory::{Account, BodyError, Stage};
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -51,7 +51,7 @@ pub(super) async fn read_authenticated(State(api): State<Arc<api_rest::Api>>, ca
 pub(super) async fn read_large(account: Account, call: Request, next: Next) -> Result<Response, Status> {
     let deadline = deadline(&MetadataMap::from_headers(call.headers().clone()));
     let (head, body) = gzip::inflate(call, REQUEST_BYTES_MAX).into_parts();
-    let mut room = account.empty(Stage::Body);
+    let mut room = account.empty(Stage::Data);
     let read =
         tokio::time::timeout_at(deadline.into(), room.read_body(body, gzip::HEAD_BYTES + REQUEST_BYTES_MAX)).await;
     let message = read.map_err(|_| Status::deadline_exceeded("the message did not arrive in time"))?.map_err(
@@ -70,8 +70,7 @@ pub(super) async fn read_large(account: Account, call: Request, next: Next) -> R
 }
 
 async fn serve(account: Account, call: Request, next: Next) -> Response {
-    let connection = call.extensions().get::<Connection>().cloned();
-    response_body::deliver(next.run(call).await, account, connection.as_ref())
+    response_body::deliver(next.run(call).await, account)
 }
 
 /// Reads the message of a call that anybody may make.

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 
-use api_memory::{Account, Connection, Delivery, Reservation, Stage};
+use api_memory::{Account, Delivery, Reservation, Stage};
 use axum::body::Body;
 use axum::response::Response;
 use bytes::{BufMut, Bytes};
@@ -61,24 +61,23 @@ pub(super) fn paced<T>(mut response: tonic::Response<T>, room: Reservation) -> t
     response
 }
 
+/// A body that keeps a reservation for as long as it lasts.
+pub(super) fn holding(body: Body, room: impl Send + 'static) -> Body {
+    Body::new(body.map_frame(move |frame| {
+        let _dropped_with_the_body = &room;
+        frame
+    }))
+}
+
 /// Counts the response of a service.
-pub(super) fn deliver(response: Response, account: Account, connection: Option<&Connection>) -> Response {
+pub(super) fn deliver(response: Response, account: Account) -> Response {
     let (mut head, mut body) = response.into_parts();
     if let Some(Frames(frames)) = head.extensions.remove() {
         body = std::mem::take(&mut frames.lock().expect("nobody else has it"));
     }
-    let mut delivery = match head.extensions.remove() {
-        Some(Paced(room)) => {
-            let keep = move |frame| {
-                let _dropped_with_the_body = &room;
-                frame
-            };
-            Delivery::paced(Body::new(body.map_frame(keep)), account.empty(Stage::Work))
-        }
+    let delivery = match head.extensions.remove() {
+        Some(Paced(room)) => Delivery::paced(holding(body, room), account.empty(Stage::Work)),
         None => Delivery::counted(body, account),
     };
-    if let Some(connection) = connection {
-        delivery.set_connection(connection);
-    }
     Response::from_parts(head, Body::new(delivery))
 }

@@ -21,7 +21,7 @@ use crate::response_body::{self, paced};
 use crate::rest_call::no_room;
 use crate::status::mark_not_applied;
 use crate::store_write::StoreWrite;
-use crate::{status, txn};
+use crate::{account, status, txn};
 
 /// About how many bytes a message of a stream holds: gRPC clients take 4 MiB.
 const MESSAGE_BYTES: usize = 1 << 20;
@@ -41,20 +41,25 @@ pub(super) struct Service {
     keyring: Arc<dyn Keyring>,
     store: Arc<dyn Store>,
     registry_is_free: bool,
-    account: Account,
 }
 
 impl Service {
-    pub(super) fn new(node: Arc<Node>, keyring: Arc<dyn Keyring>, registry_is_free: bool, account: Account) -> Self {
-        Self { store: api_rest::quorum::fail_fast(node.clone()), node, keyring, registry_is_free, account }
+    pub(super) fn new(node: Arc<Node>, keyring: Arc<dyn Keyring>, registry_is_free: bool) -> Self {
+        Self { store: api_rest::quorum::fail_fast(node.clone()), node, keyring, registry_is_free }
     }
 
     /// The responses of a transaction that was applied after this revision; none if that is compacted or too large.
-    async fn replay(&self, txn: &Txn, revision: Revision, until: Instant) -> Result<OpResponses, Status> {
+    async fn replay(
+        &self,
+        account: &Account,
+        txn: &Txn,
+        revision: Revision,
+        until: Instant,
+    ) -> Result<OpResponses, Status> {
         let mut footprint = txn::Footprint::default();
         footprint.add(txn);
         let keys = footprint.keys.unwrap_or(KeyRange::one(LOWEST_KEY.into()));
-        match self.account.empty(Stage::Selection).read_past(&*self.store, PastRead::of(keys, revision), until).await {
+        match account.empty(Stage::Data).read_past(&*self.store, PastRead::of(keys, revision), until).await {
             Ok((past, _room)) => Ok(State::replay_txn(past.snapshot, self.keyring.clone(), txn, &footprint.leases)),
             Err(PastError::Read(ReadError::Compacted { .. }) | PastError::NoRoom(_)) => Ok(OpResponses::default()),
             Err(PastError::Read(error)) => Err(status::from_read_error(&error)),
@@ -64,13 +69,14 @@ impl Service {
     /// A snapshot in which the first `limit` of the keys are as fresh as requested. The reservation covers old versions.
     async fn read(
         &self,
+        account: &Account,
         freshness: Option<v1::Freshness>,
         keys: KeyRange,
         limit: usize,
         until: Instant,
     ) -> Result<(Snapshot, Reservation), Status> {
         use v1::freshness::Level;
-        let room = self.account.empty(Stage::Selection);
+        let room = account.empty(Stage::Data);
         let level = match freshness.and_then(|f| f.level) {
             None | Some(Level::Local(false)) => ReadLevel::Linearizable,
             Some(Level::Local(true)) => return Ok((self.store.snapshot(), room)),
@@ -102,11 +108,13 @@ impl v1::store_server::Store for Service {
 
     async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetResponse>, Status> {
         let until = deadline(request.metadata());
+        let account = account(request.extensions());
         let request = request.into_inner();
         if request.key.is_empty() {
             return Err(Status::invalid_argument("key must not be empty"));
         }
-        let (snapshot, room) = self.read(request.freshness, KeyRange::one(request.key.clone()), 1, until).await?;
+        let (snapshot, room) =
+            self.read(&account, request.freshness, KeyRange::one(request.key.clone()), 1, until).await?;
         let found = snapshot.get(&request.key).map(entry);
         let is_long = found.as_ref().is_some_and(|entry| entry.value.len() > UNCOUNTED_BYTES_MAX);
         let response = Response::new(v1::GetResponse { revision: snapshot.revision(), entry: found });
@@ -115,18 +123,20 @@ impl v1::store_server::Store for Service {
 
     async fn list(&self, request: Request<v1::ListRequest>) -> Result<Response<Self::ListStream>, Status> {
         let until = deadline(request.metadata());
+        let account = account(request.extensions());
         let request = request.into_inner();
         let keys = range(request.keys)?;
         let left = if request.limit == 0 { u64::MAX } else { request.limit };
         // One more key tells whether there are more.
         let limit = usize::try_from(left).unwrap_or(usize::MAX).saturating_add(1);
-        let (snapshot, room) = self.read(request.freshness, keys.clone(), limit, until).await?;
+        let (snapshot, room) = self.read(&account, request.freshness, keys.clone(), limit, until).await?;
         let listing = Listing { snapshot, keys: Some(keys), left, keys_only: request.keys_only };
         Ok(paced(response_body::stream(stream::iter(listing).map(Ok)), room))
     }
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let until = deadline(request.metadata());
+        let account = account(request.extensions());
         let request = request.into_inner();
         let keys = range(request.keys)?;
         let prefix = match &keys {
@@ -134,16 +144,18 @@ impl v1::store_server::Store for Service {
             keys if keys.is_single() || *keys == KeyRange::prefix(keys.start.clone()) => keys.start.clone(),
             _ => return Err(Status::invalid_argument("a watch requires a key or a prefix")),
         };
+        // The key is in the request's buffer, the range and the cursor.
+        let room = account.open(3 * prefix.len()).map_err(no_room)?;
         let after = match request.after {
             Some(after) => after,
-            None => self.read(None, keys.clone(), 0, until).await?.0.revision(),
+            None => self.read(&account, None, keys.clone(), 0, until).await?.0.revision(),
         };
         let mut cursor = self
             .store
             .watch(&prefix, after)
             .and_then(|cursor| api_rest::quorum::until_lost(&*self.store, cursor))
             .map_err(|error| status::from_watch_error(&error))?;
-        cursor.limit_disk_reads(Arc::new(self.account.clone()));
+        cursor.limit_disk_reads(Arc::new(account.clone()));
         let begin = v1::WatchResponse { events: Vec::new(), progress: after };
         let watch = Watch {
             cursor,
@@ -156,11 +168,12 @@ impl v1::store_server::Store for Service {
         };
         let changes = stream::try_unfold(watch, |mut watch| async move { Ok(Some((watch.next().await?, watch))) });
         let response = response_body::stream(stream::once(async { Ok(begin) }).chain(changes));
-        Ok(paced(response, self.account.empty(Stage::Selection)))
+        Ok(paced(response, room))
     }
 
     async fn txn(&self, request: Request<v1::TxnRequest>) -> Result<Response<v1::TxnResponse>, Status> {
         let write = StoreWrite::of("Txn", &request, &*self.keyring)?;
+        let account = account(request.extensions());
         // Clients of release 0.2 send no id, and would take a part of a range for the whole.
         let room = if write.id.is_some() { txn::ENTRY_BYTES_MAX } else { usize::MAX };
         let txn = txn::read(request.into_inner()).map_err(mark_not_applied)?;
@@ -172,15 +185,15 @@ impl v1::store_server::Store for Service {
         let (outcome, record) = write.propose(&self.node, &*self.store, command, String::new()).await?;
         let Outcome::Txn { revision, succeeded, mut responses } = outcome else { return Err(unexpected(&outcome)) };
         if let (None, Some(record)) = (&responses.0, record) {
-            responses = self.replay(&txn, record.revision_before, write.until).await?;
+            responses = self.replay(&account, &txn, record.revision_before, write.until).await?;
         }
         let mut responses = responses.0.as_deref().map(Vec::as_slice);
         let mut responder = txn::Responder { revision, room };
         let bytes = responder.bytes(&txn, succeeded, responses.unwrap_or_default());
         if bytes > UNCOUNTED_BYTES_MAX {
             // The transaction is applied, so without room only its results are lost.
-            if bytes <= self.account.request_bytes_max()
-                && let Ok(room) = self.account.reserve(Stage::Selection, bytes, write.until).await
+            if bytes <= account.request_bytes_max()
+                && let Ok(room) = account.reserve(Stage::Data, bytes, write.until).await
             {
                 return Ok(paced(Response::new(responder.response(&txn, succeeded, responses)), room));
             }

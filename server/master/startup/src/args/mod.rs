@@ -68,6 +68,10 @@ pub struct Args {
     #[arg(long, value_name = "SIZE", value_parser = budget_bytes, env = "TRIREME_MEMORY_BUDGET")]
     #[arg(help_heading = "Storage")]
     pub(super) memory_budget: Option<u64>,
+    /// All masters run on this machine: divide its memory among them. Compose and `trireme local` set it.
+    #[arg(long, env = "TRIREME_SHARED_MACHINE")]
+    #[arg(help_heading = "Storage")]
+    pub(super) shared_machine: bool,
     /// Bytes of log to keep before the latest snapshot, for lagging members; in a large store, for each 512 MiB.
     #[arg(long, default_value_t = Limits::default().keep_log_bytes, env = "TRIREME_KEEP_LOG_BYTES")]
     #[arg(help_heading = "Storage", value_parser = trireme_process::size_flag::bytes)]
@@ -93,12 +97,13 @@ pub struct Args {
     #[arg(long, value_name = "NUMBER", default_value_t = raft_node::Timing::default().leader_priority, env = "TRIREME_LEADER_PRIORITY")]
     #[arg(help_heading = "Elections")]
     pub(super) leader_priority: u32,
-    /// Initial member: `<id>=<name>,<peer address>,<api address>[,<etcd url>]`. Repeatable; must match on all masters.
+    /// Initial member: `<id>=<name>,<peer address>,<api address>[,<etcd url>]`. Repeatable; must match on all masters. A master
+    /// joins through them if it has --token, or is not among them and has --advertise-peer.
     #[arg(long = "member", required_unless_present = "join", env = "TRIREME_MEMBERS", value_delimiter = ';')]
     #[arg(help_heading = "Membership")]
     pub(super) members: Vec<FirstMember>,
-    /// API address of a master of the cluster to join. Repeatable. Unused after joining.
-    #[arg(long, value_name = "HOST:PORT", conflicts_with = "members")]
+    /// API address of a master of the cluster to join. Repeatable. Overrides --member. Unused after joining.
+    #[arg(long, value_name = "HOST:PORT")]
     #[arg(help_heading = "Membership")]
     pub(super) join: Vec<String>,
     /// Peer address of another master. Repeatable. Needed if all others have moved to addresses that --member lacks.

@@ -71,6 +71,7 @@ impl WaitingPort<'_> {
             Revocations::default(),
             without_quorum,
             routes,
+            Default::default(),
             stop,
         )))
     }

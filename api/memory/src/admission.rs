@@ -1,0 +1,110 @@
+//! Admission: whether a reservation fits. A client may take three quarters of what the others leave.
+//!
+//! The rule is that of a switch's shared buffer, known as dynamic thresholds. It applies to a tenant within the pool, and to a
+//! connection within its tenant's share. Counters are read without a lock, so each thread can exceed a share by one reservation.
+
+use std::ops::Index;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
+
+use crate::Account;
+
+/// A reservation up to this size is small. The renewal of a Lease needs less than half of it.
+pub(crate) const SMALL_BYTES_MAX: usize = 32 << 10;
+/// A connection is modest in a stage up to these sizes: for ordinary objects, and for the largest.
+pub(crate) const MODEST_BYTES_MAX: [usize; 2] = [256 << 10, 2 << 20];
+/// What a tenant may hold of data and of work, however large the master is: forty bodies of the largest size.
+const TENANT_BYTES_MAX: usize = 128 << 20;
+/// What a node may always hold of data and of work: the update of its status, with a long list of images.
+const NODE_RESERVE_BYTES: usize = 512 << 10;
+
+/// What memory is used for. A request holds an earlier stage while it waits for a later one, so the stages are counted separately.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// Connections, streams and watches, for as long as they are open.
+    Open,
+    /// A request's body, and what a list keeps until it is read: pointers, old versions, a compressor.
+    Data,
+    /// What is released without needing more: decoded objects, a command, a chunk of a response.
+    Work,
+}
+
+/// The bytes that a connection, a tenant or the pool holds in each stage.
+#[derive(Default)]
+pub(crate) struct Usage([AtomicUsize; 3]);
+
+impl Index<Stage> for Usage {
+    type Output = AtomicUsize;
+
+    fn index(&self, stage: Stage) -> &AtomicUsize {
+        &self.0[stage as usize]
+    }
+}
+
+impl Usage {
+    pub(crate) fn of(&self, stage: Stage) -> usize {
+        self[stage].load(SeqCst)
+    }
+
+    pub(crate) fn of_requests(&self) -> usize {
+        self.of(Stage::Data) + self.of(Stage::Work)
+    }
+
+    pub(crate) fn total(&self) -> usize {
+        self.of(Stage::Open) + self.of_requests()
+    }
+}
+
+/// The most that a client may hold of a capacity, when all clients together hold `used` and it holds `own`.
+fn share(capacity: usize, used: usize, own: usize) -> usize {
+    capacity.saturating_sub(used.saturating_sub(own)) / 4 * 3
+}
+
+impl Account {
+    /// Whether a reservation may grow from one size to another.
+    pub(crate) fn fits(&self, stage: Stage, from: usize, to: usize) -> bool {
+        let pool = self.pool();
+        let held = |usage: &Usage| usage.of(stage).saturating_sub(from);
+        let own = held(&self.connection.usage);
+        let mut capacity = pool.capacity_bytes();
+        if stage == Stage::Open {
+            // Requests come and go, and are no reason to refuse a watch.
+            return own + to <= share(capacity, held(&pool.usage), own);
+        }
+
+        // A stage that is nearly unused admits any size. So the other stages cannot starve it, and requests cannot deadlock.
+        let of_tenant = self.tenant.as_ref().map(|tenant| held(&tenant.usage));
+        if held(&pool.usage) < capacity / 8 && of_tenant.is_none_or(|held| held < TENANT_BYTES_MAX / 8) {
+            return true;
+        }
+
+        // Modest connections have a sixteenth, whatever larger ones hold.
+        let peers = pool.modest_usage.iter().zip(MODEST_BYTES_MAX).find(|(_, bytes_max)| own + to <= *bytes_max);
+        if peers.is_some_and(|(peers, _)| held(peers) < capacity.min(TENANT_BYTES_MAX) / 16) {
+            return true;
+        }
+
+        // Small reservations may go further, so that they pass a client's own large ones.
+        let extended = |bytes: usize| if to <= SMALL_BYTES_MAX { bytes + bytes / 8 } else { bytes };
+        capacity = extended(capacity);
+        let mut used = pool.used_bytes().saturating_sub(from);
+        if stage == Stage::Data {
+            // A body cannot wait for work to end, and work is reserved for its peak.
+            used = used.saturating_sub(pool.usage.of(Stage::Work) / 2);
+        }
+        if let Some(of_tenant) = of_tenant {
+            capacity = share(capacity, used, of_tenant).min(extended(TENANT_BYTES_MAX));
+            used = of_tenant;
+        }
+        own + to <= share(capacity, used, own)
+    }
+
+    /// Whether the connection would still hold so little that it is served however short memory is.
+    pub(crate) fn is_within_reserve(&self, stage: Stage, more_bytes: usize) -> bool {
+        self.connection.usage.of(stage) + more_bytes <= SMALL_BYTES_MAX
+            || self
+                .tenant
+                .as_ref()
+                .is_some_and(|it| it.is_node && it.usage.of(stage) + more_bytes <= NODE_RESERVE_BYTES)
+    }
+}
