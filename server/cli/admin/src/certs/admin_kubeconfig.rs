@@ -34,7 +34,10 @@ impl Args {
             let mut probe = Probe::over(Route::direct(server.clone(), Some(tls)));
             let begun = Instant::now();
             while probe.get("/readyz", PROBE_LIMIT).await.is_none() {
-                ensure!(begun.elapsed() < WAIT_LIMIT, "{server} is not ready: start the masters, or see their logs");
+                ensure!(
+                    begun.elapsed() < WAIT_LIMIT,
+                    "{server} is not ready: start the masters, or see their logs. After a reset in Compose, see \"A partly deleted project\" in docs/operate/compose.md"
+                );
                 tokio::time::sleep(PROBE_INTERVAL).await;
             }
         }
