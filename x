@@ -416,6 +416,7 @@ test_all() {
 
   # Large objects fill the store soonest, and controllers add to these.
   step "a round of the memory search" "$target/debug/sweep" memory --seed 1 --kind Deployment --shape padded --bytes 120000
+  step "broken clients beside healthy ones" "$target/debug/sweep" memory --seed 1 --accidents large-client,reading-webhook,hung-admission,hung-conversion,paused-etcd,leaked-etcd-streams,leaked-rest-connections,hung-audit
   # Last and alone: their masters fill two cores.
   step "machines that stay off, and closed ports" "$target/debug/chaos" --sample --minutes 0.4 --masters 3 --seed 1 --nemesis machines-off,closed-ports
   step "half a minute of faults on three masters, and half a minute on five" "$target/debug/chaos" --sample --minutes 1 --seed 1
@@ -487,8 +488,9 @@ nightly_sim() {
 
 nightly_sweep() {
   attempt ./x sweep --seed "$seed"
-  attempt ./x sweep memory --seed "$seed" --minutes 30
-  attempt ./x sweep memory --seed "$seed" --minutes 30 --memory-mib 1024
+  attempt env TOKIO_WORKER_THREADS=64 ./x sweep memory --seed "$seed" --minutes 15 --wait-limit-ms 1000
+  attempt ./x sweep memory --seed "$((seed + 100))" --minutes 15 --wait-limit-ms 1000
+  attempt ./x sweep memory --seed "$seed" --minutes 30 --wait-limit-ms 1000 --memory-mib 1024
 }
 
 nightly_chaos() {
@@ -675,7 +677,7 @@ cmd_sim() { ## sim [--shipped [--script NAME]] SEED | --seeds N | --seconds S [-
   "$target/debug/sim" "$@"
 }
 
-cmd_sweep() { ## sweep [fields|requests|growth] [--seed S] [--one-in N] [--only TEXT] | sweep memory [--seed S] [--memory-mib N] [--minutes M]: wrong, extreme and large values in every field, parameter and header; or a search for what kills a master under a memory limit, which needs root
+cmd_sweep() { ## sweep [fields|requests|growth] [--seed S] [--one-in N] [--only TEXT] | sweep memory [--seed S] [--memory-mib N] [--minutes M] [--accidents NAMES]: wrong, extreme and large values in every field, parameter and header; or a search for what kills a master or hurts healthy clients under a memory limit, which needs root
   if [ "${1:-}" = memory ]; then
     ensure_packages ip:iproute2
     [[ " $* " = *' --binary'* ]] || choose_binary
