@@ -93,7 +93,6 @@ groups:
           runbook: docs/operate/alerts.md#triremediskfilling
       - alert: TriremeClientMemoryShort
         expr: max by (client) (trireme_memory_shortage_client_bytes) > 0
-        for: 1m
         labels: {severity: warning}
         annotations:
           summary: Memory for clients is short, and {{ $labels.client }} holds {{ $value | humanize1024 }}B

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use tokio::time::timeout;
 
-use crate::admission::{MODEST_BYTES_MAX, SMALL_BYTES_MAX};
 use crate::connection::Connection;
+use crate::usage::{MODEST_BYTES_MAX, SMALL_BYTES_MAX};
 use crate::{Pool, Stage, Tenant};
 
 /// What an open request or stream takes: its tasks, its head, and its state in the server.
@@ -93,7 +93,10 @@ impl Account {
     /// When the connection has too much open.
     pub fn open(&self, bytes: usize) -> Result<Reservation, NoRoom> {
         self.pool().close_leaks();
-        self.try_reserve(Stage::Open, bytes).ok_or_else(|| self.refuse())
+        self.try_reserve(Stage::Open, bytes).ok_or_else(|| {
+            self.pool().has_refused_watch.store(true, Relaxed);
+            NoRoom::Busy
+        })
     }
 
     /// Reserves without waiting.

@@ -3,57 +3,15 @@
 //! The rule is that of a switch's shared buffer, known as dynamic thresholds. It applies to a tenant within the pool, and to a
 //! connection within its tenant's share. Counters are read without a lock, so each thread can exceed a share by one reservation.
 
-use std::ops::Index;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::Ordering::Relaxed;
 
 use crate::Account;
+use crate::usage::{MODEST_BYTES_MAX, SMALL_BYTES_MAX, Stage, Usage};
 
-/// A reservation up to this size is small. The renewal of a Lease needs less than half of it.
-pub(crate) const SMALL_BYTES_MAX: usize = 32 << 10;
-/// A connection is modest in a stage up to these sizes: for ordinary objects, and for the largest.
-pub(crate) const MODEST_BYTES_MAX: [usize; 2] = [256 << 10, 2 << 20];
 /// What a tenant may hold of data and of work, however large the master is: forty bodies of the largest size.
 const TENANT_BYTES_MAX: usize = 128 << 20;
 /// What a node may always hold of data and of work: the update of its status, with a long list of images.
 const NODE_RESERVE_BYTES: usize = 512 << 10;
-
-/// What memory is used for. A request holds an earlier stage while it waits for a later one, so the stages are counted separately.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
-    /// Connections, streams and watches, for as long as they are open.
-    Open,
-    /// A request's body, and what a list keeps until it is read: pointers, old versions, a compressor.
-    Data,
-    /// What is released without needing more: decoded objects, a command, a chunk of a response.
-    Work,
-}
-
-/// The bytes that a connection, a tenant or the pool holds in each stage.
-#[derive(Default)]
-pub(crate) struct Usage([AtomicUsize; 3]);
-
-impl Index<Stage> for Usage {
-    type Output = AtomicUsize;
-
-    fn index(&self, stage: Stage) -> &AtomicUsize {
-        &self.0[stage as usize]
-    }
-}
-
-impl Usage {
-    pub(crate) fn of(&self, stage: Stage) -> usize {
-        self[stage].load(SeqCst)
-    }
-
-    pub(crate) fn of_requests(&self) -> usize {
-        self.of(Stage::Data) + self.of(Stage::Work)
-    }
-
-    pub(crate) fn total(&self) -> usize {
-        self.of(Stage::Open) + self.of_requests()
-    }
-}
 
 /// The most that a client may hold of a capacity, when all clients together hold `used` and it holds `own`.
 fn share(capacity: usize, used: usize, own: usize) -> usize {
@@ -69,7 +27,7 @@ impl Account {
         let mut capacity = pool.capacity_bytes();
         if stage == Stage::Open {
             // Requests come and go, and are no reason to refuse a watch.
-            return own + to <= share(capacity, held(&pool.usage), own);
+            return own + to <= share(pool.open_bytes_max.load(Relaxed), held(&pool.usage), own);
         }
 
         // A stage that is nearly unused admits any size. So the other stages cannot starve it, and requests cannot deadlock.

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::admission::Usage;
+use crate::usage::Usage;
 use crate::{Pool, Stage};
 
 /// The buffers of TLS and HTTP, and the task, of an idle connection.
@@ -23,7 +23,7 @@ pub(crate) struct Connection {
     pub(crate) pool: Arc<Pool>,
     pub(crate) id: u64,
     pub(crate) usage: Usage,
-    address: Option<IpAddr>,
+    pub(crate) address: Option<IpAddr>,
     /// The user of the latest request that had one.
     pub(crate) user: Mutex<String>,
     pub(crate) requests: AtomicUsize,

@@ -11,13 +11,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::connection::Connection;
-use crate::{Pool, Stage};
+use crate::{Pool, Shortage, Stage};
 
 /// A response that has been read for less than this keeps few replaced versions.
 const SLOW_TIME: Duration = Duration::from_secs(2);
 /// A connection that has had more requests is in use. A leaked one has had a login, a list and a watch.
 const LEAKED_REQUESTS_MAX: usize = 8;
-/// The least time between two lines of the log about one client and action.
+/// The least time between two lines of the log about one action.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 /// How long a shortage is shown: several scrapes.
 const SHOWN_FOR: Duration = Duration::from_secs(300);
@@ -33,17 +33,6 @@ pub enum HeapLevel {
     Critical,
 }
 
-/// The client that held most when memory was last short.
-#[derive(Clone, Debug)]
-pub struct Shortage {
-    /// Its user and address.
-    pub client: String,
-    /// What its connections held.
-    pub bytes: usize,
-    action: &'static str,
-    at: Instant,
-}
-
 impl Pool {
     /// The latest shortage, if that was in the last minutes.
     pub fn shortage(&self) -> Option<Shortage> {
@@ -54,13 +43,13 @@ impl Pool {
     pub fn relieve(&self, heap: HeapLevel) {
         self.close_leaks();
         let was_short = self.was_short.swap(false, Relaxed);
+        if self.has_refused_watch.swap(false, Relaxed) || was_short {
+            self.report(&self.open_connections(), "refusing requests");
+        }
         if !was_short && !self.has_waiters.load(Relaxed) && heap == HeapLevel::Normal {
             return;
         }
         let open = self.open_connections();
-        if was_short {
-            self.report(&open, "refusing requests");
-        }
 
         // A stalled client that holds little is not the cause, unless what it keeps is not counted: versions that have been replaced.
         let mut stalled: Vec<_> = open.iter().filter(|it| it.is_stalled()).cloned().collect();
@@ -85,7 +74,7 @@ impl Pool {
     /// Keeps what is open from taking all of the pool, or of the file descriptors.
     pub(crate) fn close_leaks(&self) {
         let Some(_evicting) = self.evicting.try_lock() else { return };
-        self.trim(self.usage.of(Stage::Open), self.capacity_bytes(), |it| it.usage.of(Stage::Open));
+        self.trim(self.open_bytes(), self.open_bytes_max.load(Relaxed), |it| it.usage.of(Stage::Open));
         let count = self.connections.lock().len();
         self.trim(count, self.connections_max.load(Relaxed), |_| 1);
     }
@@ -102,22 +91,27 @@ impl Pool {
             return;
         }
 
-        // Leaked connections look alike, so those of one client and size count together. Each may hold less than a healthy one.
+        // Leaked connections look alike, so those of one user and size count together. Each may hold less than a healthy one.
         let mut groups = HashMap::<_, Vec<_>>::new();
         for connection in open {
             let size_class = connection.usage.of(Stage::Open).checked_ilog2();
-            groups.entry((connection.client(), size_class)).or_default().push(connection);
+            let user = connection.user.lock().clone();
+            groups.entry((user, size_class)).or_default().push(connection);
         }
         let mut groups: Vec<_> = groups.into_values().collect();
         groups.sort_by_cached_key(|group| Reverse(group.iter().map(|it| weight(it)).sum::<usize>()));
         self.report(&groups[0], "closing connections: too many connections or watches are open");
 
         for mut group in groups {
+            let mut by_address = HashMap::<_, usize>::new();
+            group.iter().for_each(|it| *by_address.entry(it.address).or_default() += 1);
             // The newer ones have caused the shortage, but the very newest may be at their first request.
             let newest = group.len() / 8;
             group.reverse();
             group.rotate_left(newest);
-            group.sort_by_cached_key(|it| it.requests.load(Relaxed) > LEAKED_REQUESTS_MAX);
+            group.sort_by_cached_key(|it| {
+                (Reverse(by_address[&it.address].ilog10()), it.requests.load(Relaxed) > LEAKED_REQUESTS_MAX)
+            });
             for connection in group {
                 if used <= limit / 4 * 3 {
                     return;
@@ -151,7 +145,7 @@ impl Pool {
         }
         let Some((client, (bytes, connections))) = clients.into_iter().max_by_key(|(_, held)| *held) else { return };
         let mut last = self.shortage.lock();
-        if last.as_ref().is_none_or(|it| it.client != client || it.action != action || it.at.elapsed() >= LOG_EVERY) {
+        if last.as_ref().is_none_or(|it| it.action != action || it.at.elapsed() >= LOG_EVERY) {
             tracing::warn!(
                 client,
                 bytes,

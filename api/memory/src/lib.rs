@@ -18,12 +18,13 @@ mod operations;
 mod pool;
 #[cfg(test)]
 mod tests;
+mod usage;
 
 pub use account::{Account, NoRoom, Reservation, STREAM_BYTES};
-pub use admission::Stage;
 pub use body::BodyError;
 pub use delivery::{Delivery, UNCOUNTED_BYTES_MAX};
-pub use eviction::{HeapLevel, Shortage};
+pub use eviction::HeapLevel;
 pub use old_versions::PastError;
 pub use operations::count_operations;
-pub use pool::{Pool, PoolSize, Tenant};
+pub use pool::{Pool, PoolSize, Shortage, Tenant};
+pub use usage::Stage;

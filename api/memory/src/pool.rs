@@ -8,10 +8,11 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
-use crate::admission::Usage;
 use crate::connection::Connection;
-use crate::{Account, Reservation, Shortage, Stage};
+use crate::usage::Usage;
+use crate::{Account, Reservation, Stage};
 
 /// The size of a pool until its master's memory is known: that of a master with 16 GiB.
 const DEFAULT_BYTES: usize = 4 << 30;
@@ -23,6 +24,8 @@ pub struct PoolSize {
     pub nominal_bytes: usize,
     /// What clients may hold now.
     pub capacity_bytes: usize,
+    /// What connections, streams and watches may hold. It outlasts a short fall of the capacity.
+    pub open_bytes_max: usize,
     /// The connections for which the process has file descriptors.
     pub connections_max: usize,
 }
@@ -30,7 +33,7 @@ pub struct PoolSize {
 impl PoolSize {
     /// A fixed size.
     pub fn of(bytes: usize) -> Self {
-        Self { nominal_bytes: bytes, capacity_bytes: bytes, connections_max: usize::MAX }
+        Self { nominal_bytes: bytes, capacity_bytes: bytes, open_bytes_max: bytes, connections_max: usize::MAX }
     }
 }
 
@@ -40,6 +43,17 @@ pub struct Tenant {
     pub(crate) is_node: bool,
     /// Its open requests and watches, which the Kubernetes API counts and limits.
     pub open_requests: AtomicUsize,
+}
+
+/// The client that held most when memory was last short.
+#[derive(Clone, Debug)]
+pub struct Shortage {
+    /// Its user and address.
+    pub client: String,
+    /// What its connections held.
+    pub bytes: usize,
+    pub(crate) action: &'static str,
+    pub(crate) at: Instant,
 }
 
 struct Waiter {
@@ -56,6 +70,7 @@ pub struct Pool {
     pub(crate) modest_usage: [Usage; 2],
     nominal_bytes: AtomicUsize,
     capacity_bytes: AtomicUsize,
+    pub(crate) open_bytes_max: AtomicUsize,
     pub(crate) connections_max: AtomicUsize,
     /// The clients' connections, oldest first.
     pub(crate) connections: Mutex<BTreeMap<u64, Weak<Connection>>>,
@@ -66,6 +81,8 @@ pub struct Pool {
     pub(crate) has_waiters: AtomicBool,
     /// Whether a request was refused, or held up by readers, since the last [`Pool::relieve`].
     pub(crate) was_short: AtomicBool,
+    /// The same for a refused watch, which stalled readers do not cause.
+    pub(crate) has_refused_watch: AtomicBool,
     /// Held while connections are chosen for closing.
     pub(crate) evicting: Mutex<()>,
     pub(crate) shortage: Mutex<Option<Shortage>>,
@@ -78,6 +95,7 @@ impl Default for Pool {
             modest_usage: Default::default(),
             nominal_bytes: DEFAULT_BYTES.into(),
             capacity_bytes: DEFAULT_BYTES.into(),
+            open_bytes_max: DEFAULT_BYTES.into(),
             connections_max: usize::MAX.into(),
             connections: Mutex::default(),
             next_connection: 0.into(),
@@ -85,6 +103,7 @@ impl Default for Pool {
             waiters: Mutex::default(),
             has_waiters: false.into(),
             was_short: false.into(),
+            has_refused_watch: false.into(),
             evicting: Mutex::default(),
             shortage: Mutex::default(),
         }
@@ -96,6 +115,7 @@ impl Pool {
     pub fn resize(&self, size: PoolSize) {
         self.nominal_bytes.store(size.nominal_bytes, Relaxed);
         self.capacity_bytes.store(size.capacity_bytes, SeqCst);
+        self.open_bytes_max.store(size.open_bytes_max, Relaxed);
         self.connections_max.store(size.connections_max, Relaxed);
         self.grant();
     }
@@ -113,6 +133,11 @@ impl Pool {
     /// The sum of all reservations.
     pub fn used_bytes(&self) -> usize {
         self.usage.total()
+    }
+
+    /// The part of that which connections, streams and watches hold.
+    pub fn open_bytes(&self) -> usize {
+        self.usage.of(Stage::Open)
     }
 
     /// The account of a client's new connection. Its server must close the connection when [`Account::evicted`] returns.

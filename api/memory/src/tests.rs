@@ -90,6 +90,14 @@ fn a_leak_of_watches_is_refused_and_closed_when_the_pool_shrinks() {
 }
 
 #[test]
+fn a_leak_of_many_replicas_spares_a_larger_client() {
+    let pool = pool();
+    let node = pool.connect(None).open(150 * STREAM_BYTES).unwrap();
+    let leaked: Vec<_> = (0..250).cycle().take(1900).map(|host| pool.connect(Some([10, 0, 0, host].into()))).collect();
+    assert!(leaked.iter().any(is_evicted) && !is_evicted(node.account()));
+}
+
+#[test]
 fn a_leak_of_connections_spares_others_of_the_same_client() {
     for connections_max in [usize::MAX, 500] {
         let pool = pool();
@@ -166,6 +174,7 @@ async fn a_stalled_client_is_evicted_only_when_it_makes_others_wait() {
         pool.relieve(heap);
         clients.each_ref().map(is_evicted)
     };
+    assert!(pool.account().open(90 * MIB).is_err(), "a refused watch is not their fault");
     assert_eq!(evicted(HeapLevel::Normal), [false; 3]);
 
     let _waiting = pool.enqueue(&pool.account(), Stage::Work, 50 * MIB);

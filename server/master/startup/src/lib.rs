@@ -291,7 +291,7 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
             admission,
             features,
             history: args.history.into(),
-            shares_machine: args.shared_machine,
+            shares_machine: args.shared_machine && args.memory_budget.is_none(),
             isolated: None,
         })
     })

@@ -81,6 +81,8 @@ impl Phase {
 /// The accidents of a round, in order. The audit sink is last, because its events stay in memory.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Accident {
+    /// Many healthy clients each have one idle watch.
+    Fleet,
     /// A healthy client uses etcd's API as kube-apiserver does.
     LargeClient,
     /// An admission webhook reads the API while large writes wait for it.

@@ -3,6 +3,7 @@
 //! Sizes follow the memory limit. The guard compares the heap with that limit, because the pools count estimates, and a snapshot
 //! that is being installed takes a second copy of the store. Near the limit the cache is dropped, and clients get less room.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -34,6 +35,30 @@ const CRITICAL_PERCENT: u64 = 92;
 const CACHE_BYTES_MIN: u64 = 16 << 20;
 /// Under pressure the cache keeps this fraction of its size, for the schemas and policies that every request needs.
 const PRESSURE_CACHE_DIVISOR: u64 = 8;
+/// Idle connections are closed only for a shortage that lasts this long: stalled readers go first, and bursts end.
+const LASTING_SHORTAGE: Duration = Duration::from_secs(30);
+/// The same while the heap is critical.
+const LASTING_CRITICAL_SHORTAGE: Duration = Duration::from_secs(1);
+
+/// The recent capacities of the pool of requests.
+#[derive(Default)]
+struct RecentCapacity {
+    samples: VecDeque<(Instant, usize)>,
+    critical_since: Option<Instant>,
+}
+
+impl RecentCapacity {
+    /// Adds a sample, and returns the capacity that a passing shortage does not lower.
+    fn lasting(&mut self, now: Instant, bytes: usize, heap: HeapLevel) -> usize {
+        self.samples.push_back((now, bytes));
+        self.samples.retain(|(at, _)| now - *at < LASTING_SHORTAGE);
+        self.critical_since = (heap == HeapLevel::Critical).then(|| self.critical_since.unwrap_or(now));
+        if self.critical_since.is_some_and(|since| now - since >= LASTING_CRITICAL_SHORTAGE) {
+            return bytes;
+        }
+        self.samples.iter().fold(0, |most, (_, bytes)| most.max(*bytes))
+    }
+}
 
 /// The pools of this process.
 #[derive(Clone)]
@@ -70,6 +95,7 @@ impl MemoryPools {
     /// Sizes the pools for as long as it runs. It also keeps the limit in the member's metrics, from where the leader gets it.
     pub async fn guard(self, shares_machine: bool) {
         let mut share = MemoryShare::default();
+        let mut recent = RecentCapacity::default();
         let mut is_under_pressure = false;
         let mut limit_read_at: Option<Instant> = None;
         loop {
@@ -87,7 +113,7 @@ impl MemoryPools {
                 if heap > heap_threshold(self.limit(), true) {
                     heap = heap::live_bytes().unwrap_or(heap);
                 }
-                is_under_pressure = self.resize(heap, is_under_pressure);
+                is_under_pressure = self.resize(heap, is_under_pressure, &mut recent);
                 let free = heap_threshold(self.limit(), false).saturating_sub(heap);
                 pause = pause.min(Duration::from_millis(PAUSE_MIN_MS.max(free / GROWTH_BYTES_PER_MS)));
             }
@@ -100,7 +126,7 @@ impl MemoryPools {
     }
 
     /// Returns whether the heap is under pressure.
-    fn resize(&self, heap_bytes: u64, was_under_pressure: bool) -> bool {
+    fn resize(&self, heap_bytes: u64, was_under_pressure: bool, recent: &mut RecentCapacity) -> bool {
         let limit_bytes = self.limit();
         let is_under_pressure = heap_bytes > heap_threshold(limit_bytes, was_under_pressure);
         match (was_under_pressure, is_under_pressure) {
@@ -123,27 +149,34 @@ impl MemoryPools {
             return true;
         }
 
-        self.requests.resize(self.request_pool(heap_bytes));
-        self.requests.relieve(match heap_bytes / (limit_bytes.saturating_sub(CODE_BYTES) / 100).max(1) {
+        let heap = match heap_bytes / (limit_bytes.saturating_sub(CODE_BYTES) / 100).max(1) {
             ..PRESSURE_BEGINS_PERCENT => HeapLevel::Normal,
             PRESSURE_BEGINS_PERCENT..CRITICAL_PERCENT => HeapLevel::High,
             CRITICAL_PERCENT.. => HeapLevel::Critical,
-        });
+        };
+        let size = self.request_pool(heap_bytes);
+        let open_bytes_max = recent.lasting(Instant::now(), size.capacity_bytes, heap);
+        self.requests.resize(PoolSize { open_bytes_max, ..size });
+        self.requests.relieve(heap);
         is_under_pressure
     }
 
     /// 25 % of the memory beyond the base, and what the store does not use of its 40 %, as far as the heap has room for that.
+    /// Only the heap limits connections and watches, so that a store which fills closes none.
     fn request_pool(&self, heap_bytes: u64) -> PoolSize {
         let budget = default_budget(self.limit());
         let nominal = budget / 8 * 5;
         let lent =
             self.node.memory_usage().map_or(0, |store| budget.min(store.budget_bytes).saturating_sub(store.used_bytes));
-        let by_heap =
-            (self.requests.used_bytes() as u64 + heap_threshold(self.limit(), false)).saturating_sub(heap_bytes);
+        let open = self.requests.open_bytes() as u64;
+        // Requests reserve for their peak, so only about half of that is in the heap yet.
+        let resident = open.midpoint(self.requests.used_bytes() as u64);
+        let by_heap = (resident + heap_threshold(self.limit(), false)).saturating_sub(heap_bytes);
+        let capacity = by_heap.clamp(nominal / 4, nominal + lent + open);
         PoolSize {
             nominal_bytes: nominal as usize,
-            capacity_bytes: by_heap.clamp(nominal / 4, nominal + lent) as usize,
             connections_max: open_files::limit(),
+            ..PoolSize::of(capacity as usize)
         }
     }
 
@@ -175,4 +208,21 @@ impl MemoryPools {
 fn heap_threshold(limit_bytes: u64, is_under_pressure: bool) -> u64 {
     let percent = if is_under_pressure { PRESSURE_ENDS_PERCENT } else { PRESSURE_BEGINS_PERCENT };
     limit_bytes.saturating_sub(CODE_BYTES) / 100 * percent
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lasting_shortage_lowers_the_limit_of_connections() {
+        use HeapLevel::{Critical, High, Normal};
+        let start = Instant::now();
+        let mut recent = RecentCapacity::default();
+        for (second, capacity, heap, expected) in
+            [(0, 90, Normal, 90), (5, 20, High, 90), (6, 10, Critical, 90), (8, 10, Critical, 10), (31, 15, High, 20)]
+        {
+            assert_eq!(recent.lasting(start + Duration::from_secs(second), capacity, heap), expected, "at {second} s");
+        }
+    }
 }

@@ -39,6 +39,13 @@ impl MemoryShare {
                  run out of memory: delete objects, or add memory"
             );
         }
+        if self.claimed_bytes.is_some_and(|former| former != claimed_bytes) {
+            tracing::info!(
+                claimed_bytes,
+                "this master's share of the machine's memory has changed, and the store's budget follows"
+            );
+            self.has_warned = false;
+        }
         self.claimed_bytes = Some(claimed_bytes);
         self.claimed_bytes
     }

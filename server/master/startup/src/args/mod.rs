@@ -68,7 +68,7 @@ pub struct Args {
     #[arg(long, value_name = "SIZE", value_parser = budget_bytes, env = "TRIREME_MEMORY_BUDGET")]
     #[arg(help_heading = "Storage")]
     pub(super) memory_budget: Option<u64>,
-    /// All masters run on this machine: divide its memory among them. Compose and `trireme local` set it.
+    /// All masters run on this machine: divide its memory among them, unless --memory-budget is set. Compose and `trireme local` set it.
     #[arg(long, env = "TRIREME_SHARED_MACHINE")]
     #[arg(help_heading = "Storage")]
     pub(super) shared_machine: bool,

@@ -3,6 +3,7 @@
 //! The accidents of a round share a cluster whose store is half full. After a failure, the remaining ones get a new cluster.
 
 mod audit;
+mod fleet;
 mod large_client;
 mod leaks;
 mod paused;
@@ -85,6 +86,7 @@ async fn check(accident: Accident, target: &Target<'_>) -> Vec<String> {
 
 fn cause<'a>(accident: Accident, target: &'a Target<'_>) -> LocalBoxFuture<'a, Result<()>> {
     match accident {
+        Accident::Fleet => fleet::watch_one_key(target).boxed_local(),
         Accident::LargeClient => large_client::list_watch_and_write(target).boxed_local(),
         Accident::ReadingWebhook => webhooks::read_during_admission(target).boxed_local(),
         Accident::HungAdmission => webhooks::hang_admission(target).boxed_local(),
