@@ -1,7 +1,7 @@
 # Three masters, two workers with simulated nodes, and a front door at https://127.0.0.1:6440. See docs/start/compose.md.
 #
 #   echo COMPOSE_PROFILES=five >> .env      # only for five masters
-#   docker compose up -d
+#   docker compose up -d                    # after `git pull` with --build: this file needs the image of its own release
 #   docker compose run --rm -T kubeconfig > compose.kubeconfig
 
 x-service: &service

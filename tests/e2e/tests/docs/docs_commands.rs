@@ -17,8 +17,8 @@ fn program_of(command: &str, first: Option<&str>) -> Option<(PathBuf, Vec<String
         if own.exists() { own } else { binary().with_file_name(name) }
     };
     match command {
-        // Scripts of tests/machines.
-        "machines" | "vm" => None,
+        // Scripts in Python.
+        "compose" | "machines" | "vm" => None,
         "bench" | "chaos" if matches!(first, Some("node" | "nodes" | "release" | "service")) => None,
         // A program in Go.
         "bench" if matches!(first, Some("figures" | "soak")) => None,
