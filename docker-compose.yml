@@ -11,7 +11,7 @@ x-service: &service
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   environment: &log {TRIREME_LOG: "${TRIREME_LOG:-info,openraft=error}"}
-  dns_opt: ["timeout:1", "attempts:3"] # Docker asks your DNS server for the name of a stopped container, and that may not answer.
+  dns_opt: &dns ["timeout:1", "attempts:3"] # Docker asks your DNS server for the name of a stopped container, and that may not answer.
   logging: &logging {driver: json-file, options: {max-size: 10m, max-file: "3"}}
   depends_on: &certified {certs: {condition: service_completed_successfully}}
 
@@ -149,7 +149,7 @@ services:
   # A failover test of the image, or with --faults-only faults on this cluster: docs/start/chaos.md. Docker's socket amounts to root.
   chaos:
     image: trireme-chaos:dev
-    build: {context: ., dockerfile: deploy/docker/source.Dockerfile, target: chaos}
+    build: {context: ., dockerfile: deploy/docker/source.Dockerfile, target: chaos, args: {PACKAGE: jepsen}}
     profiles: [chaos]
     cap_add: [NET_ADMIN, SYS_ADMIN]
     security_opt: ["apparmor=unconfined"]
@@ -168,6 +168,7 @@ services:
     command: --tls-dir=/tls --api=m1:6443 --api=m2:6443 --api=m3:6443
     environment: *log
     logging: *logging
+    dns_opt: *dns
     cap_add: [ALL]
     cap_drop: [SYS_RESOURCE] # `privileged` fails where the engine itself lacks this.
     security_opt: ["seccomp=unconfined", "apparmor=unconfined"]

@@ -391,7 +391,7 @@ test_all() {
   idle=$!
   step "real containers and their network, on two nodes" tests/machines/main.py test
   step "a restore on an installed machine" tests/machines/main.py lifecycle test_a_lost_machine_returns_with_its_database
-  # This seed upgrades five masters one by one, and adds two removed ones again.
+  # With a binary of 0.4.0, this seed upgrades five masters one by one, and adds two removed ones again.
   step "Compose: the manual's steps, and a walk" tests/compose/main.py manual walk --seed 9
   step "the tests of the suite's own scripts" tests/suite/unittests.py tests/suite
   wait "$idle"

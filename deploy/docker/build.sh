@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# build.sh PACKAGE: compiles a package of this tree into /cache/target/release, for source.Dockerfile.
+# Compiles PACKAGE, trireme or jepsen, and puts its image's files into /base, for source.Dockerfile.
 set -euo pipefail
 export CARGO_HOME=/cache/cargo CARGO_TARGET_DIR=/cache/target XDG_CACHE_HOME=/cache
 
@@ -15,6 +15,11 @@ jobs=$((bytes / job_bytes))
 echo "jobs: $jobs, for $(nproc) cores and $((bytes >> 20)) MiB of available memory"
 
 # Cargo compares only times, and would take the files of an older checkout for compiled. In this copy, a time changes with the content.
+mkdir -p /cache
 rsync --recursive --links --perms --checksum --delete ./ /cache/source
 cd /cache/source
-cargo build --locked --release --jobs "$jobs" --package "$1"
+cargo build --locked --release --jobs "$jobs" --package "${PACKAGE:?}"
+case $PACKAGE in
+  jepsen) deploy/docker/chaos-context.sh /cache/target/release/chaos /base ;;
+  *) deploy/docker/context.sh /cache/target/release/trireme /base ;;
+esac

@@ -131,6 +131,6 @@ docker stats --no-stream --format '{{.Name}} {{.MemUsage}}' $(container m1) $(co
 
 step "everything is healthy again"
 healthy() { [ "$(docker inspect -f '{{.State.Health.Status}}' $(container m1) $(container m2) $(container m3) | sort -u)" = healthy ]; }
-within 60 healthy
+within 120 healthy
 k get deployment web
 printf '\nIt works as it says.\n'

@@ -10,7 +10,7 @@ if [ -n "${COMPOSE:-}" ]; then read -ra compose <<<"$COMPOSE"
 elif docker compose version >/dev/null 2>&1; then compose=(docker compose)
 else compose=(docker-compose); fi
 
-backups=${TRIREME_BACKUP_TO:-/backups}
+backups=
 options=(--rm -T)
 if [[ $# != 0 && $1 != -* ]]; then
   backups=$1
@@ -41,6 +41,8 @@ if [ -n "$key" ]; then flags+=(--recovery-key=-); elif [ -n "$default_key" ]; th
 exec <"${key:-/dev/null}"
 
 cd "$(dirname "$0")/../.."
+# Compose also reads .env.
+[ -n "$backups" ] || backups=$("${compose[@]}" config </dev/null | awk '$1 == "TRIREME_BACKUP_TO:" && !seen++ { print $2 }')
 files=(-f docker-compose.yml -f deploy/docker/restore.yml)
 # -f replaces COMPOSE_FILE, and both commands must describe the same network.
 case ${COMPOSE_FILE:-$(grep -s '^COMPOSE_FILE=' .env)} in

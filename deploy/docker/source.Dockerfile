@@ -1,16 +1,23 @@
 # The images of the other Dockerfiles, compiled from this tree by Docker alone. Compose builds them when they are missing.
-# The caches need BuildKit: with Docker before 23, set DOCKER_BUILDKIT=1.
 ARG BUILDER=rust:1.95-bookworm
 
 FROM $BUILDER AS source
 RUN apt-get update && apt-get install --yes --no-install-recommends iproute2 libclang-dev rsync
 WORKDIR /source
 COPY . .
+# The stage `chaos` needs jepsen.
+ARG PACKAGE=trireme
+ENV PACKAGE=$PACKAGE
+
+# Only BuildKit has cache mounts, and only it sets BUILDOS. ONBUILD hides them from the classic builder.
+FROM source AS compiler
+ONBUILD RUN deploy/docker/build.sh
 
 # The lock lets one build run at a time, so that each can count on the available memory.
-FROM source AS build
-RUN --mount=type=cache,id=trireme,target=/cache,sharing=locked \
-    deploy/docker/build.sh trireme && deploy/docker/context.sh /cache/target/release/trireme /base
+FROM source AS compiler-cached
+ONBUILD RUN --mount=type=cache,id=trireme,target=/cache,sharing=locked deploy/docker/build.sh
+
+FROM compiler${BUILDOS:+-cached} AS build
 
 FROM scratch AS trireme
 COPY --from=build --chown=65532:65532 /base/image/ /
@@ -18,12 +25,8 @@ USER 65532:65532
 ENV TRIREME_DEV_BIND=0.0.0.0
 ENTRYPOINT ["/trireme"]
 
-FROM source AS chaos-build
-RUN --mount=type=cache,id=trireme,target=/cache,sharing=locked \
-    deploy/docker/build.sh jepsen && deploy/docker/chaos-context.sh /cache/target/release/chaos /chaos
-
 FROM scratch AS chaos
-COPY --from=chaos-build /chaos/image/ /
+COPY --from=build /base/image/ /
 ENV TRIREME_BIN=/trireme
 WORKDIR /project
 ENTRYPOINT ["/bin/chaos", "--in-docker"]

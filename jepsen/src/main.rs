@@ -111,11 +111,12 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
+    let in_docker = arguments.in_docker;
     // The runtime is dropped at the end, interrupted or not, and with it all processes.
     let outcome = runtime.block_on(async {
         tokio::select! {
             biased;
-            signal = interrupted() => Err(signal),
+            signal = interrupted(in_docker) => Err(signal),
             outcome = exit_code(arguments, isolated) => outcome,
         }
     });
@@ -128,10 +129,13 @@ fn main() -> ExitCode {
     }
 }
 
-/// Waits for SIGINT, SIGTERM, SIGHUP or SIGQUIT.
-async fn interrupted() -> anyhow::Error {
+/// Waits for SIGINT or SIGTERM, and in Docker for SIGHUP or SIGQUIT. Elsewhere a handler would undo `nohup`.
+async fn interrupted(in_docker: bool) -> anyhow::Error {
     use tokio::signal::unix::{SignalKind, signal};
-    let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()];
+    let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
+    if in_docker {
+        kinds.extend([SignalKind::hangup(), SignalKind::quit()]);
+    }
     let Ok(mut signals) = kinds.into_iter().map(signal).collect::<Result<Vec<_>, _>>() else {
         return std::future::pending().await;
     };
@@ -292,6 +296,8 @@ async fn run_rounds(
     let length = round_length(arguments, sizes);
     let mut environment = Vec::new();
     if arguments.in_docker {
+        let is_kept = arguments.out.is_relative() && !arguments.out.starts_with("..");
+        ensure!(is_kept, "--out must be a relative path within the project's directory: the container sees no other");
         let image = Image::unpack()?;
         print(&format!("image {}", image.name));
         environment = image.environment;

@@ -12,7 +12,8 @@ def upgrade(project: Project, masters: str, others: str) -> None:
     # An old engine would wait a whole interval for each master.
     override = Path("docker-compose.override.yml")
     override.write_text(json.dumps({"services": {name: {"healthcheck": {"interval": "2s"}} for name in MASTERS}}))
-    shell("docker tag trireme:dev trireme:next; echo TRIREME_IMAGE=trireme:next >> .env")
+    # A blanked token must stop no master.
+    shell("docker tag trireme:dev trireme:next; echo TRIREME_IMAGE=trireme:next >> .env; echo TRIREME_TOKEN= >> .env")
     with project.client.writing:
         project.client.failures.clear()
     shell(masters)

@@ -111,9 +111,9 @@ pub struct Args {
     #[arg(help_heading = "Membership")]
     pub(super) peers: Vec<String>,
     /// Join token from `trireme cluster add`. Required unless --tls-dir has a master's certificate.
-    #[arg(long, env = "TRIREME_TOKEN", hide_env_values = true)]
+    #[arg(long, env = "TRIREME_TOKEN", hide_env_values = true, value_parser = token_or_empty)]
     #[arg(help_heading = "Membership")]
-    pub(super) token: Option<trireme_join::Token>,
+    pub(super) token: Option<TokenOrEmpty>,
     /// Join as a read replica, which serves all requests but never votes.
     #[arg(long, requires = "join", help_heading = "Membership")]
     pub(super) replica: bool,
@@ -171,6 +171,13 @@ pub struct Args {
     pub(super) features: features::Args,
     #[command(flatten, next_help_heading = "History")]
     pub(super) history: history::Args,
+}
+
+/// Compose passes a blanked variable to every master, and that must not stop them.
+type TokenOrEmpty = Option<trireme_join::Token>;
+
+fn token_or_empty(text: &str) -> Result<TokenOrEmpty, <trireme_join::Token as std::str::FromStr>::Err> {
+    (!text.is_empty()).then(|| text.parse()).transpose()
 }
 
 /// Parses a budget. A new cluster's own objects need most of a MiB, so less is a mistake, such as a missing unit.

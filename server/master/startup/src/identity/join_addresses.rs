@@ -26,7 +26,7 @@ pub(crate) async fn choose(args: &Args) -> Vec<String> {
 
     // An empty founder rejoins through the peer port, which takes no token. A token that is left over from a deleted cluster must
     // not keep it from founding the next one.
-    if args.token.is_none() || args.data_dir.join("state").exists() {
+    if args.token.as_ref().is_none_or(Option::is_none) || args.data_dir.join("state").exists() {
         return Vec::new();
     }
     let masters = known_masters(args);

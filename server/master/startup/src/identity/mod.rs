@@ -40,7 +40,7 @@ impl MemberIdentity {
         }
         let options = trireme_join::JoinOptions {
             masters,
-            token: args.token.clone(),
+            token: args.token.clone().flatten(),
             name: args.name.clone(),
             peer_address: args.peer_address(),
             api_address: args.api_address(),
