@@ -74,7 +74,8 @@ impl Bystanders {
 
     /// Waits until each bystander has finished this many more turns, or has failed.
     pub(super) async fn wait_for_turns(&self, count: usize) {
-        let waits = self.records.iter().cloned().map(async |mut record| {
+        let waits = self.records.iter().map(async |record| {
+            let mut record = record.clone();
             let wanted = record.borrow().turns + count;
             let _ = record.wait_for(|record| record.turns >= wanted).await;
         });
