@@ -40,7 +40,13 @@ fn a_connection_leaves_room_for_others_and_for_small_requests() {
     let accounts = [(); 8].map(|()| pool.account());
     let held = accounts.each_ref().map(|account| fill(account, Stage::Work));
     assert_eq!(held.each_ref().map(Vec::len), [75, 18, 5, 2, 2, 2, 1, 0]);
-    assert!(accounts.iter().all(|account| account.try_reserve(Stage::Work, 1000).is_some()));
+    let admits_small = |account: &Account| account.try_reserve(Stage::Work, 1000).is_some();
+    assert!(accounts[1..].iter().all(admits_small));
+    assert!(!admits_small(&accounts[0]), "in a full pool, the client that holds most waits");
+
+    drop(held);
+    let _own = fill(&accounts[0], Stage::Work);
+    assert!(admits_small(&accounts[0]), "a small request passes its client's large ones");
 }
 
 #[test]
