@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
 use crate::connection::Connection;
-use crate::usage::{MODEST_BYTES_MAX, SMALL_BYTES_MAX};
+use crate::usage::{MODEST_BYTES_MAX, SMALL_BYTES_MAX, Size};
 use crate::{Pool, Stage, Tenant};
 
 /// What an open request or stream takes: its tasks, its head, and its state in the server.
@@ -111,7 +111,7 @@ impl Account {
     }
 
     fn admits(&self, stage: Stage, from: usize, to: usize) -> bool {
-        to <= from || self.is_within_reserve(stage, to - from) || self.fits(stage, from, to)
+        to <= from || self.is_within_reserve(stage, to - from) || self.fits(stage, from, to, Size::Known)
     }
 
     fn refuse(&self) -> NoRoom {
@@ -136,7 +136,7 @@ impl Account {
         if let Some(reservation) = self.try_reserve(stage, bytes) {
             return reservation;
         }
-        self.pool().enqueue(self, stage, bytes).await.expect("a waiter stays until it is granted")
+        self.pool().enqueue(self, stage, bytes, Size::Known).await.expect("a waiter stays until it is granted")
     }
 
     /// Waits for something that unread responses can hold up, so that stalled clients are evicted meanwhile.

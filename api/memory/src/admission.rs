@@ -6,7 +6,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::Account;
-use crate::usage::{MODEST_BYTES_MAX, SMALL_BYTES_MAX, Stage, Usage};
+use crate::usage::{MODEST_BYTES_MAX, SMALL_BYTES_MAX, Size, Stage, Usage};
 
 /// What a tenant may hold of data and of work, however large the master is: forty bodies of the largest size.
 const TENANT_BYTES_MAX: usize = 128 << 20;
@@ -20,7 +20,7 @@ fn share(capacity: usize, used: usize, own: usize) -> usize {
 
 impl Account {
     /// Whether a reservation may grow from one size to another.
-    pub(crate) fn fits(&self, stage: Stage, from: usize, to: usize) -> bool {
+    pub(crate) fn fits(&self, stage: Stage, from: usize, to: usize, size: Size) -> bool {
         let pool = self.pool();
         let held = |usage: &Usage| usage.of(stage).saturating_sub(from);
         let own = held(&self.connection.usage);
@@ -37,7 +37,14 @@ impl Account {
         }
 
         // Modest connections have a sixteenth, whatever larger ones hold.
-        let peers = pool.modest_usage.iter().zip(MODEST_BYTES_MAX).find(|(_, bytes_max)| own + to <= *bytes_max);
+        let mut classes =
+            pool.modest_usage.iter().zip(MODEST_BYTES_MAX).filter(|(_, bytes_max)| own + to <= *bytes_max);
+        let peers = match size {
+            Size::Known => classes.next(),
+            // A chunk that outgrows its class leaves that class open for the next one.
+            Size::Guessed if held(&pool.usage) < capacity => classes.next_back(),
+            Size::Guessed => None,
+        };
         if peers.is_some_and(|(peers, _)| held(peers) < capacity.min(TENANT_BYTES_MAX) / 16) {
             return true;
         }

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::connection::Progress;
+use crate::usage::Size;
 use crate::{Account, Reservation, Stage};
 
 /// So much of a response is not counted: it is no more than what its stream takes anyway.
@@ -96,15 +97,21 @@ impl<B: Body<Data = Bytes> + Unpin> Delivery<B> {
                     return Poll::Ready(self.work.take());
                 }
                 let bytes = self.body.size_hint().exact().map_or(self.expected_bytes, |bytes| bytes as usize);
-                if self.account.fits(Stage::Work, 0, bytes) {
+                if self.account.fits(Stage::Work, 0, bytes, Size::Guessed) {
                     return Poll::Ready(None);
                 }
-                self.waiting.insert(self.account.pool().enqueue(&self.account, Stage::Work, bytes))
+                self.waiting.insert(self.account.pool().enqueue(&self.account, Stage::Work, bytes, Size::Guessed))
             }
         };
         let room = ready!(waiting.poll_unpin(context));
         self.waiting = None;
-        Poll::Ready(room.ok())
+        // Chunks that were granted together with this one may have turned out larger.
+        let room = room.ok().filter(|room| self.account.fits(Stage::Work, room.bytes(), room.bytes(), Size::Guessed));
+        if room.is_none() {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        Poll::Ready(room)
     }
 }
 

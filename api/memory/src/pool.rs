@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::connection::Connection;
-use crate::usage::Usage;
+use crate::usage::{Size, Usage};
 use crate::{Account, Reservation, Stage};
 
 /// The size of a pool until its master's memory is known: that of a master with 16 GiB.
@@ -60,6 +60,7 @@ struct Waiter {
     account: Account,
     stage: Stage,
     bytes: usize,
+    size: Size,
     granted: oneshot::Sender<Reservation>,
 }
 
@@ -170,15 +171,21 @@ impl Pool {
     }
 
     /// Queues a reservation until it fits. Dropping the receiver leaves the queue.
-    pub(crate) fn enqueue(&self, account: &Account, stage: Stage, bytes: usize) -> oneshot::Receiver<Reservation> {
+    pub(crate) fn enqueue(
+        &self,
+        account: &Account,
+        stage: Stage,
+        bytes: usize,
+        size: Size,
+    ) -> oneshot::Receiver<Reservation> {
         let (granted, grant) = oneshot::channel();
         {
             let mut waiters = self.waiters.lock();
-            waiters.push(Waiter { account: account.clone(), stage, bytes, granted });
+            waiters.push(Waiter { account: account.clone(), stage, bytes, size, granted });
             self.has_waiters.store(true, SeqCst);
         }
         // Memory may have been released since the caller looked.
-        if account.fits(stage, 0, bytes) {
+        if account.fits(stage, 0, bytes, size) {
             self.grant();
         }
         grant
@@ -192,8 +199,8 @@ impl Pool {
         let mut grants = Vec::new();
         {
             let mut waiters = self.waiters.lock();
-            let leaves = |it: &mut Waiter| it.granted.is_closed() || it.account.fits(it.stage, 0, it.bytes);
-            for Waiter { account, stage, bytes, granted } in waiters.extract_if(.., leaves) {
+            let leaves = |it: &mut Waiter| it.granted.is_closed() || it.account.fits(it.stage, 0, it.bytes, it.size);
+            for Waiter { account, stage, bytes, granted, .. } in waiters.extract_if(.., leaves) {
                 grants.push((account.count(stage, if granted.is_closed() { 0 } else { bytes }), granted));
             }
             self.has_waiters.store(!waiters.is_empty(), SeqCst);

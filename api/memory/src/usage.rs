@@ -20,6 +20,14 @@ pub enum Stage {
     Work,
 }
 
+/// Whether the size of a reservation is known.
+#[derive(Clone, Copy)]
+pub(crate) enum Size {
+    Known,
+    /// It is that of a chunk which is not made yet, and can turn out much larger.
+    Guessed,
+}
+
 /// The bytes that a connection, a tenant or the pool holds in each stage.
 #[derive(Default)]
 pub(crate) struct Usage([AtomicUsize; 3]);
