@@ -154,9 +154,8 @@ impl LocalMember for EtcdMember {
             }
         }
         page.family(MemoryPools::SHORTAGE_METRIC, "gauge", MemoryPools::SHORTAGE_HELP);
-        if let Some((client, bytes)) = self.memory.shortage() {
-            page.sample(&format!(r#"client="{client}""#), bytes);
-        }
+        let (client, bytes) = self.memory.shortage();
+        page.sample(&format!(r#"client="{client}""#), bytes);
         if let Some(write) = &self.more_metrics {
             write(page);
         }

@@ -180,10 +180,10 @@ impl MemoryPools {
         }
     }
 
-    /// The label, escaped, and the value of the metric of shortages.
-    pub fn shortage(&self) -> Option<(String, u64)> {
-        let shortage = self.requests.shortage()?;
-        Some((shortage.client.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n"), shortage.bytes as u64))
+    /// The label, escaped, and the value of the metric of shortages. Without one they are empty and zero.
+    pub fn shortage(&self) -> (String, u64) {
+        let Some(shortage) = self.requests.shortage() else { return (String::new(), 0) };
+        (shortage.client.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n"), shortage.bytes as u64)
     }
 
     /// The rows of the metric.

@@ -196,9 +196,8 @@ impl StoreMetrics {
             None,
             MetricType::Gauge,
         )?;
-        if let Some((client, bytes)) = self.memory.shortage() {
-            ConstGauge::new(bytes).encode(shortage.encode_family(&[("client", client)])?)?;
-        }
+        let (client, bytes) = self.memory.shortage();
+        ConstGauge::new(bytes).encode(shortage.encode_family(&[("client", client)])?)?;
         let help = "Size of the 50 largest pairs of resource and namespace";
         let mut sizes = encoder.encode_descriptor("trireme_store_resource_bytes", help, None, MetricType::Gauge)?;
         for (labels, bytes) in self.usage.lock().largest(snapshot) {
