@@ -225,7 +225,6 @@ async fn random_requests_all_end_within_a_bound() {
         for _ in 0..200 {
             let account = pool.account().with_tenant(pool.tenant(&below(5).to_string(), false));
             let [selection, work] = [(); 2].map(|()| (10 * MIB) >> below(12));
-            let work = work.max(MIB);
             let chunks = below(4);
             let pause = Duration::from_millis(below(20) as u64);
             let is_cancelled = below(4) == 0;
