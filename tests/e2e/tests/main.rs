@@ -36,8 +36,6 @@ mod helm;
 mod informer;
 #[path = "store/kube_apiserver.rs"]
 mod kube_apiserver;
-#[path = "kubernetes/kube_rs.rs"]
-mod kube_rs;
 #[path = "kubernetes/kubectl.rs"]
 mod kubectl;
 #[path = "store/locks.rs"]

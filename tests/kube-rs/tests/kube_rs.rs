@@ -14,7 +14,7 @@ use kube::{Api, ResourceExt};
 use tests_e2e::Cluster;
 
 #[allow(dead_code, clippy::print_stdout, reason = "its main function and what it prints are for readers")]
-#[path = "../../../../docs/examples/clients/kube-rs/main.rs"]
+#[path = "../../../docs/examples/clients/kube-rs/main.rs"]
 mod example;
 
 #[tokio::test(flavor = "multi_thread")]
