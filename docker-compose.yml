@@ -153,7 +153,7 @@ services:
 
   # A failover test of the image, or with --faults-only faults on this cluster: docs/start/chaos.md. Docker's socket amounts to root.
   chaos:
-    image: trireme-chaos:dev
+    image: ${TRIREME_IMAGE:-trireme:dev}-chaos
     build: {context: ., dockerfile: deploy/docker/source.Dockerfile, target: chaos, args: {PACKAGE: jepsen}}
     profiles: [chaos]
     cap_add: [NET_ADMIN, SYS_ADMIN]

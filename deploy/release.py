@@ -29,9 +29,6 @@ TIME_S = int(os.environ.get("SOURCE_DATE_EPOCH", "0"))
 IMAGE_USER = 65532
 # Where the package and the images have the licence notices.
 NOTICES = "usr/share/doc/trireme/NOTICES"
-# The Debian release of the offline archive's containerd, where TRIREME_CONTAINERD names no better one. Debian 12's denies containers
-# Unix sockets under a recent AppArmor.
-CONTAINERD_RELEASE = "forky"
 PARTS = ["deb", "offline", "images"]
 CONTROL = """Package: trireme
 Version: {version}
@@ -101,25 +98,31 @@ def make_deb(binary: Path, notices: Path, native: Path, architecture: str, work:
     run("dpkg-deb", "--root-owner-group", "-Zgzip", "-z6", "--build", work, package, SOURCE_DATE_EPOCH=str(TIME_S))
 
 
-def make_images(binary: Path, notices: Path, runtime: Path | None, architecture: str, work: Path, archive: Path) -> None:
-    """The images of deploy/docker's two Dockerfiles, as `docker save` writes them."""
-    saved, layers, manifest = work / "saved", [], []
+def make_images(binary: Path, notices: Path, runtime: Path | None, chaos: Path | None, architecture: str,
+                work: Path, archive: Path) -> None:
+    """The images of deploy/docker's three Dockerfiles, as `docker save` writes them."""
+    saved, manifest = work / "saved", []
     saved.mkdir(parents=True)
+
+    def add(name: str, tag: str, below: list[str], user: int, variable: str, **settings: object) -> None:
+        pack(work / name / "image", saved / f"{name}.tar", owner=user)
+        layers = [*below, f"{name}.tar"]
+        config = {"User": f"{user}:{user}", "Env": ["PATH=/usr/sbin:/usr/bin:/sbin:/bin", variable], **settings}
+        rootfs = {"type": "layers", "diff_ids": [f"sha256:{digest(saved / layer)}" for layer in layers]}
+        (saved / f"{name}.json").write_text(json.dumps({"architecture": architecture, "os": "linux", "config": config, "rootfs": rootfs}))
+        manifest.append({"Config": f"{name}.json", "RepoTags": [f"trireme:{tag}"], "Layers": layers})
+
     run(TREE / "deploy/docker/context.sh", binary, work / "base", STRIP="")
     place(notices, work / "base/image" / NOTICES)
-    images = [("base", "", IMAGE_USER, "/trireme")]
+    add("base", VERSION, [], IMAGE_USER, "TRIREME_DEV_BIND=0.0.0.0", Entrypoint=["/trireme"])
     if runtime:
         run(TREE / "deploy/docker/node-context.sh", runtime, work / "node")
         shutil.copytree(runtime / "licenses", work / "node/image/usr/share/doc/runtime")
-        images.append(("node", "-node", 0, "/bin/node-start.sh"))
-    for name, suffix, user, entrypoint in images:
-        pack(work / name / "image", saved / f"{name}.tar", owner=user)
-        layers.append(f"{name}.tar")
-        variables = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin", "TRIREME_DEV_BIND=0.0.0.0"]
-        config = {"User": f"{user}:{user}", "Entrypoint": [entrypoint], "Env": variables}
-        rootfs = {"type": "layers", "diff_ids": [f"sha256:{digest(saved / layer)}" for layer in layers]}
-        (saved / f"{name}.json").write_text(json.dumps({"architecture": architecture, "os": "linux", "config": config, "rootfs": rootfs}))
-        manifest.append({"Config": f"{name}.json", "RepoTags": [f"trireme:{VERSION}{suffix}"], "Layers": list(layers)})
+        add("node", f"{VERSION}-node", ["base.tar"], 0, "TRIREME_DEV_BIND=0.0.0.0", Entrypoint=["/bin/node-start.sh"])
+    if chaos:
+        run(TREE / "deploy/docker/chaos-context.sh", chaos, work / "chaos")
+        place(notices, work / "chaos/image" / NOTICES)
+        add("chaos", f"{VERSION}-chaos", [], 0, "TRIREME_BIN=/trireme", Entrypoint=["/bin/chaos", "--in-docker"], WorkingDir="/project")
     (saved / "manifest.json").write_text(json.dumps(manifest))
     pack(saved, archive)
 
@@ -149,6 +152,7 @@ def main() -> None:
     parser.add_argument("out", type=Path, help="the directory of the release")
     parser.add_argument("--architecture", choices=ARCHITECTURES, default=platform.machine())
     parser.add_argument("--native", type=Path, help="a binary that runs here, for the man pages; by default the first")
+    parser.add_argument("--chaos", type=Path, help="the harness, built for this machine, for the image of the service chaos")
     parser.add_argument("--tree", type=Path, default=TREE, help="the checkout in which the binary was built")
     parser.add_argument("--only", choices=PARTS, nargs="+", default=PARTS)
     args = parser.parse_args()
@@ -167,23 +171,23 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as temporary:
         work = Path(temporary)
         offline = work / "offline"
+        runtime = offline / "runtime"
         if "deb" in args.only:
             package = args.out / f"trireme_{VERSION}_{architecture}.deb"
             make_deb(binary, notices, (args.native or binary).resolve(), architecture, work / "deb", package)
-        if "offline" in args.only:
-            run(TREE / "deploy/node-tools.sh", offline / "runtime", architecture, CONTAINERD_RELEASE)
+        if "offline" in args.only or "images" in args.only:
+            run(TREE / "deploy/node-tools.sh", runtime, architecture, "pinned")
             if downloads := os.environ.get("TRIREME_CONTAINERD"):
-                replace_containerd(offline / "runtime", Path(downloads), architecture)
+                replace_containerd(runtime, Path(downloads), architecture)
+        if "offline" in args.only:
             place(binary, offline / "trireme")
             place(TREE / "LICENSE", offline / "LICENSE")
             place(notices, offline / "NOTICES")
             pack(offline, args.out / f"{name}-offline.tar.gz", top=f"trireme-{VERSION}")
         if "images" in args.only:
+            archive = args.out / f"{name}-images.tar.gz"
             # A node's image has this machine's shell and libraries.
-            runtime = work / "runtime" if is_native else None
-            if runtime:
-                run(TREE / "deploy/node-tools.sh", runtime)
-            make_images(binary, notices, runtime, architecture, work / "images", args.out / f"{name}-images.tar.gz")
+            make_images(binary, notices, runtime if is_native else None, args.chaos, architecture, work / "images", archive)
     finish(args.out, os.environ.get("TRIREME_RELEASE_URL", ""))
 
 

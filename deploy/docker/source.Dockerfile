@@ -1,5 +1,6 @@
 # The images of the other Dockerfiles, compiled from this tree by Docker alone. Compose builds them when they are missing.
 ARG BUILDER=rust:1.95-bookworm
+ARG GO_BUILDER=golang:1.26-bookworm
 
 FROM $BUILDER AS source
 RUN apt-get update && apt-get install --yes --no-install-recommends iproute2 libclang-dev rsync
@@ -31,8 +32,9 @@ ENV TRIREME_BIN=/trireme
 WORKDIR /project
 ENTRYPOINT ["/bin/chaos", "--in-docker"]
 
-FROM source AS node-tools
-RUN deploy/node-tools.sh /tools && deploy/docker/node-context.sh /tools /node
+FROM $GO_BUILDER AS node-tools
+COPY deploy deploy
+RUN deploy/node-tools.sh /tools "" pinned && deploy/docker/node-context.sh /tools /node
 
 FROM trireme AS node
 COPY --from=node-tools /node/image/ /

@@ -28,7 +28,7 @@ SYMPTOMS: dict[str, Callable[[Any], bool]] = {
 def build_images() -> None:
     shell(f"""cd '{TREE}/deploy/docker'
         ./chaos-context.sh "$TRIREME_CHAOS" ~/context
-        docker build --tag trireme-chaos:dev --file chaos.Dockerfile ~/context
+        docker build --tag trireme:dev-chaos --tag trireme:planted-chaos --file chaos.Dockerfile ~/context
         mkdir ~/only-docker
         ln -s '{shutil.which("docker")}' ~/only-docker""")
     engine.build_image("trireme:debug", str(Path(os.environ["TRIREME_CHAOS"]).with_name("trireme")))

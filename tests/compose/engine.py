@@ -7,6 +7,9 @@ from pathlib import Path
 
 from commands import TREE, shell, wait_for
 
+# An address of this namespace for the tests' registry. `docker manifest` treats loopback addresses differently from a real registry's.
+REGISTRY = "10.232.0.1"
+
 
 @contextmanager
 def running() -> Iterator[None]:
@@ -15,7 +18,7 @@ def running() -> Iterator[None]:
         mkdir -p ~/.docker/cli-plugins
         ln -s "$(command -v docker-compose)" ~/.docker/cli-plugins""")
     # Docker passes the names of stopped containers on to this server.
-    command = ["dockerd", f"--data-root={Path.home()}/docker", "--dns=127.0.0.1"]
+    command = ["dockerd", f"--data-root={Path.home()}/docker", "--dns=127.0.0.1", f"--insecure-registry={REGISTRY}/32"]
     log = Path.home() / "dockerd.log"
     with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as engine:
         try:

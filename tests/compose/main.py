@@ -17,6 +17,7 @@ import chaos
 import engine
 import idle
 import manual
+import registry
 import upgrade
 import walk
 from commands import TREE, shell
@@ -25,7 +26,7 @@ from project import Project
 sys.path.append(str(TREE / "tests/suite"))
 results = importlib.import_module("results")
 
-PARTS = ("manual", "upgrade", "walk", "demo", "idle", "chaos")
+PARTS = ("manual", "upgrade", "walk", "demo", "idle", "chaos", "registry")
 # The shell is the namespace's first process, and reaps orphans.
 ISOLATED = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc", "bash", "-c", '"$@"; exit', "bash"]
 
@@ -64,6 +65,7 @@ def run(parts: list[str], seeds: range) -> bool:
         **{f"walk --seed {seed}": partial(walk.test, seed, bool(released)) for seed in seeds},
         "demo": lambda _: shell("deploy/docker/demo.sh --clean"),
         "chaos": chaos.test,
+        "registry": registry.test,
         "idle": partial(idle.measure, bool(released)),
     }
     outcomes = {name: passes(name, test) for name, test in tests.items() if name.split()[0] in parts}

@@ -2,8 +2,8 @@
 
 import os
 import shutil
-import tempfile
 import unittest
+import zlib
 from pathlib import Path
 
 from packages import cached, run, unpack
@@ -11,8 +11,7 @@ from packages import cached, run, unpack
 # Carries the choice to the tests' processes.
 VARIABLE = "TRIREME_TEST_RUNTIME"
 NAMES = ("containerd", "containerd2", "crio")
-# The first Debian release with containerd 2. Its programs run on Debian 12.
-CONTAINERD_2_RELEASE = "forky"
+DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 CRIO_SOCKET = "/run/crio/crio.sock"
 
 
@@ -23,27 +22,17 @@ def chosen() -> str:
 needs_containerd = unittest.skipIf(chosen() == "crio", "it tests the agent's own containerd")
 
 
-def unpack_containerd_2(root: Path, *other_packages: str) -> None:
-    """Uses package lists of its own, so this machine's apt does not learn of the other release."""
-    mirror = run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()
-    if not mirror:
-        raise RuntimeError("containerd 2 comes from Debian, but apt has no list of Debian's packages")
-    with tempfile.TemporaryDirectory() as work:
-        Path(work, "sources.list").write_text(f"deb {mirror[0]} {CONTAINERD_2_RELEASE} main\n")
-        Path(work, "lists/partial").mkdir(parents=True)
-        settings = [f"Etc::SourceList={work}/sources.list", "Etc::SourceParts=-", f"State::Lists={work}/lists", f"Cache={work}"]
-        apt = ["apt-get", *(f"--option=Dir::{setting}" for setting in settings)]
-        run(*apt, "update")
-        run(*apt, "download", "containerd", *other_packages, cwd=work)
-        for package in Path(work).glob("*.deb"):
-            run("dpkg-deb", "--extract", package, root)
+def pinned() -> Path:
+    """The containerd and runc of releases, as a directory for `--runtime-dir`. Go takes minutes to compile them."""
+    key = zlib.crc32((DEPLOY / "pinned-runtime.sh").read_bytes())
+    return Path(cached(f"node-tools-{key:x}", lambda folder: run(DEPLOY / "node-tools.sh", folder, "", "pinned")))
 
 
 def directories() -> list[Path]:
     """The directories whose programs take precedence over the distribution's."""
     match chosen():
         case "containerd2":
-            return [cached("containerd-2", unpack_containerd_2) / "usr/bin"]
+            return [pinned() / "bin"]
         case "crio":
             crio = shutil.which("crio", path=f"{os.environ.get('TRIREME_PEERS', '')}:{os.environ['PATH']}")
             if not crio:

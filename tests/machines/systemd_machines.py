@@ -70,11 +70,7 @@ class SystemdMachines(Cluster):
         self.addresses = {name: f"172.31.0.{11 + index}" for index, name in enumerate(names)}
         self.runtime = cached("node-tools", lambda folder: run(TREE / "deploy/node-tools.sh", folder))
         if runtimes.chosen() == "containerd2":
-            self.runtime = cached("node-tools-containerd-2", self.replace_containerd)
-
-    def replace_containerd(self, copy: Path) -> None:
-        shutil.copytree(self.runtime, copy, symlinks=True)
-        shutil.copytree(runtimes.directories()[0], copy / "bin", dirs_exist_ok=True)
+            self.runtime = runtimes.pinned()
 
     def power_on(self) -> None:
         (self.folder / "processes").mkdir(parents=True)

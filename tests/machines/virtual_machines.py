@@ -10,7 +10,7 @@ from pathlib import Path
 
 from cluster import LAN, wait_for
 from packages import cached, run
-from runtimes import unpack_containerd_2
+from runtimes import pinned
 from systemd_machines import SystemdMachines
 
 RECIPE = Path(__file__).with_name("vm-disk.sh")
@@ -18,7 +18,7 @@ RECIPE = Path(__file__).with_name("vm-disk.sh")
 QEMU = """nice qemu-system-x86_64 -nodefaults -display none -no-reboot -machine q35 -accel tcg,tb-size=1024 -icount shift=0 -m 2048
     -device virtio-rng-pci"""
 KERNEL = "root=/dev/vda ro console=ttyS0 mitigations=off cryptomgr.notests loglevel=5 net.ifnames=0"
-# In /media/peers, from TRIREME_PEERS or a later Debian: user namespaces need containerd 2 and runc 1.2.
+# In /media/peers, from TRIREME_PEERS or else those of releases: user namespaces need containerd 2 and runc 1.2.
 PEERS = ("containerd", "containerd-shim-runc-v2", "ctr", "runc")
 
 
@@ -37,8 +37,8 @@ class VirtualMachines(SystemdMachines):
         shutil.copytree(self.folder / "media", self.folder / "disk/trireme")
         shutil.copytree(self.runtime, self.folder / "disk/runtime", symlinks=True)
         (self.folder / "disk/peers").mkdir()
-        later = cached("containerd-2-and-runc", lambda root: unpack_containerd_2(root, "runc"))
-        path = f"{os.environ.get('TRIREME_PEERS', later)}:{later}/usr/bin:{later}/usr/sbin"
+        programs = pinned() / "bin"
+        path = f"{os.environ.get('TRIREME_PEERS', programs)}:{programs}"
         for program in filter(None, (shutil.which(name, path=path) for name in PEERS)):
             shutil.copy(program, self.folder / "disk/peers")
         run("mke2fs", "-q", "-t", "ext4", "-d", self.folder / "disk", self.folder / "media.img", "4G")

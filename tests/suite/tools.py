@@ -19,8 +19,8 @@ from pathlib import Path
 TREE = Path(__file__).resolve().parents[2]
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "trireme" / "test-tools"
 RELEASED = TREE.parent / "shared" / "released"
-# The commits of earlier releases: two builds of 0.1.0, then 0.2.0 and 0.3.0.
-RELEASE_COMMITS = ["5b7db1c", "85543dd", "41ced11", "87779d9"]
+# The commits of earlier releases: two builds of 0.1.0, then 0.2.0, 0.3.0 and 0.4.0.
+RELEASE_COMMITS = ["5b7db1c", "85543dd", "41ced11", "87779d9", "4788844"]
 
 # Programs and their packages in conda-forge. Tests compare their output, so the versions are fixed and come first on PATH.
 CONDA = {
@@ -35,6 +35,7 @@ DEBIAN = {
     # From Debian 13 on. Debian 12 has kubectl 1.20 under another name, which is too old.
     "kubectl": "kubectl",
     "docker": "docker.io",
+    "docker-registry": "docker-registry",
     "etcd": "etcd-server",
     "etcdctl": "etcd-client",
     "promtool": "prometheus",
