@@ -89,6 +89,15 @@ ensure_toolchain() {
     fi
     rust_is_new_enough || die "Rust $rust_version or newer is needed: see https://rustup.rs"
   fi
+  limit_jobs
+}
+
+limit_jobs() {
+  local jobs
+  if [ -z "${CARGO_BUILD_JOBS:-}" ] && jobs=$(deploy/build-jobs.sh) && [ "$jobs" -lt "$(nproc)" ]; then
+    say "the memory allows compiling on $jobs of $(nproc) cores; CARGO_BUILD_JOBS sets another number"
+    export CARGO_BUILD_JOBS=$jobs
+  fi
 }
 
 # Kept beside RocksDB; without optimisation it is a minute's work to build, and fast enough.
@@ -135,6 +144,9 @@ compile() {
 }
 
 build() { compile --release -p trireme; }
+
+# The product is named only for its features: with them, the harness reuses the libraries of `build`.
+build_chaos() { compile --release -p trireme -p jepsen --bin chaos; }
 
 # Exports the binary under test: the caller's, or else the release build of this tree.
 choose_binary() {
@@ -216,6 +228,7 @@ cmd_release() { ## release [x86_64] [aarch64]: static binaries, Debian packages,
   local architecture native arm=aarch64-unknown-linux-gnu out=target/dist
   for architecture; do [[ $architecture =~ ^(x86_64|aarch64)$ ]] || die "no such architecture: $architecture"; done
   [ "$(uname -m)" = x86_64 ] || die "a release is built on x86-64"
+  has go || die "a release compiles containerd and runc with Go 1.26 or newer"
   [ -z "$(git status --porcelain)" ] || die "commit first: a release names its commit"
   ensure_toolchain
   if [[ $(rustc --version) != "rustc $release_rust "* ]]; then
@@ -231,21 +244,22 @@ cmd_release() { ## release [x86_64] [aarch64]: static binaries, Debian packages,
   mkdir -p "$out"
   { echo "commit $(git rev-parse HEAD)"; rustc --version; g++ --version | sed -n 1p; getconf GNU_LIBC_VERSION; } >"$out/BUILD"
   for architecture; do
-    local linked=target/static/trireme-$architecture
+    local linked=target/static/trireme-$architecture harness=()
     if [ "$architecture" = x86_64 ]; then
       [ -x "$(rustc --print target-libdir)/../bin/llvm-profdata" ] || rustup component add llvm-tools >&2
       [ "$(id -u)" = 0 ] || die "a release for x86-64 runs a node in namespaces, which only root can make"
       test_tools "${node_packages[@]}"
-      # The benchmarks, from the build of `./x test`.
+      # The benchmarks, from the build of `./x test --all`.
       (wrap_rustc; compile "${tested[@]}" --bins --tests)
-      native=$linked
+      build_chaos
+      native=$linked harness=(--chaos target/release/chaos)
     else
       ensure_packages aarch64-linux-gnu-g++:g++-aarch64-linux-gnu
       [ -d "$(rustc --print target-libdir --target $arm)" ] || rustup target add $arm >&2
       [ -n "${native:-}" ] || { build; native=$binary; }
     fi
     deploy/release-binary.sh "$architecture" "$linked"
-    SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) deploy/release.py "$linked" "$out" --architecture "$architecture" --native "$native"
+    SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) deploy/release.py "$linked" "$out" --architecture "$architecture" --native "$native" "${harness[@]}"
   done
   say "the release is in $out"
 }
@@ -354,15 +368,16 @@ cmd_test() { ## test [--quick] [arguments of cargo test] | test --all: the tests
 
 # Runs these groups of tests/suite/groups.sh. It does without Python, as `./x up` does.
 test_groups() {
-  local groups=$1 code=0 packages
+  local groups=$1 code=0 packages excluded
   shift
   packages=$(grep -oP ' (-p ?|--package[ =])\K\S+' <<<" $*" | paste -sd,) || true
+  mapfile -t excluded < <(sed -n 's/^[a-z]/--exclude=&/p' tests/suite/second-tier-crates.txt)
   wrap_rustc
-  compile "${tested[@]}" --bins --tests
+  compile "${tested[@]}" "${excluded[@]}" --tests
   [[ " $* " = *' --no-fail-fast '* ]] || set -- --no-fail-fast "$@"
   touch "$results"/{skips,list}
   TRIREME_TEST_GROUPS=$groups TRIREME_TEST_LIST=$results/list TRIREME_TEST_RESULTS=${TRIREME_TEST_RESULTS:-$results/skips} \
-    TRIREME_TEST_PACKAGES=$packages "${cargo_test[@]}" "$@" || code=$?
+    TRIREME_TEST_PACKAGES=$packages "${cargo_test[@]}" "${excluded[@]}" "$@" || code=$?
 
   sed 's/^skipped/SKIPPED/; s/\t/: /g' "$results/skips"
   [ "$code" = 0 ] || die "tests failed: see above"
@@ -499,7 +514,7 @@ nightly_chaos() {
   attempt ./x chaos --seed "$seed" --lasting 5
   attempt ./x chaos nodes --seed "$seed"
   attempt ./x planted
-  attempt env TRIREME_BUILD_RELEASES=1 ./x compose chaos
+  attempt env TRIREME_BUILD_RELEASES=1 ./x compose chaos registry
 }
 
 nightly_fuzz() {
@@ -651,9 +666,9 @@ cmd_clients() { ## clients [patroni] [apiserver] [runbooks] [counters] [planted]
   TRIREME_CHAOS=$target/debug/chaos exec tests/clients/main.py "$@"
 }
 
-cmd_compose() { ## compose [manual] [upgrade] [walk] [demo] [idle] [chaos] [--seed S] [--walks N]: tests of docker-compose.yml, on an engine of their own; needs root
+cmd_compose() { ## compose [manual] [upgrade] [walk] [demo] [idle] [chaos] [registry] [--seed S] [--walks N]: tests of docker-compose.yml, on an engine of their own; needs root
   prepare_comparison
-  [[ " $* " != *' chaos '* ]] || compile -p trireme -p jepsen --features trireme/planted-bugs
+  [[ " $* " != *' '@(chaos|registry)' '* ]] || compile -p trireme -p jepsen --features trireme/planted-bugs
   TRIREME_CHAOS=$target/debug/chaos exec tests/compose/main.py "$@"
 }
 
@@ -715,21 +730,23 @@ chaos_tools() {
 
 cmd_chaos() { ## chaos [nodes|release] [--lasting ROUNDS] [--minutes M] [--masters 3|5] [--seed S] [--workload W] [--nemesis N] [--compose] [-- COMMAND]: real processes under real faults, judged by checkers or by your command
   # A user's command runs where the user is, and its arguments are not ours.
-  local line=" $* " directory=$here
-  [[ $line != *" -- "* ]] || directory=$caller
+  local line=" $* "
   chaos_tools
   if [ "${1:-}" = nodes ]; then choose_binary; exec tests/machines/node_faults.py "${@:2}"; fi
   if [ "${1:-}" = release ] || [[ "${line%% -- *} " == *" --compose "* ]]; then
     [ "$1" != release ] || shift
     choose_binary
-    compile --release -p jepsen
-    cd "$directory"
-    exec "$target/release/chaos" "$@"
+  elif [[ $line = *" -- "* ]]; then
+    [ -n "${TRIREME_BIN:-}" ] || need_binary
+    export TRIREME_BIN=${TRIREME_BIN:-$binary}
+  else
+    # Only the dev profile has openraft's validation and debug assertions.
+    compile -p trireme -p jepsen
+    TRIREME_BIN=${TRIREME_BIN:-$target/debug/trireme} exec "$target/debug/chaos" "$@"
   fi
-  # Only the dev profile has openraft's validation and debug assertions.
-  compile -p trireme -p jepsen
-  cd "$directory"
-  TRIREME_BIN=${TRIREME_BIN:-$target/debug/trireme} exec "$target/debug/chaos" "$@"
+  build_chaos
+  [[ $line != *" -- "* ]] || cd "$caller"
+  exec "$target/release/chaos" "$@"
 }
 
 cmd_conformance() { ## conformance [all|api|workloads|nodes|network|beyond|FILE] [--dir D] [--kubeconfig F] [--jobs N] [--kill-leader SECONDS] [--results D]: Kubernetes' own tests against the cluster that is up
@@ -745,9 +762,9 @@ cmd_image() { ## image [--chaos] [TAG]: the container images (trireme:dev, and t
   if [ "${1:-}" = --chaos ]; then
     shift
     ensure_packages ip:iproute2
-    compile --release -p jepsen
+    build_chaos
     deploy/docker/chaos-context.sh "$target/release/chaos" target/chaos-image
-    docker build --quiet --tag trireme-chaos:dev --file deploy/docker/chaos.Dockerfile target/chaos-image
+    docker build --quiet --tag "${1:-trireme:dev}-chaos" --file deploy/docker/chaos.Dockerfile target/chaos-image
   fi
   deploy/docker/context.sh "$TRIREME_BIN" target/image
   docker build --quiet --tag "${1:-trireme:dev}" --file deploy/docker/Dockerfile target/image

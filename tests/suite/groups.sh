@@ -9,13 +9,15 @@
 #   nightly  ./x nightly durations
 set -euo pipefail
 shopt -s extglob
+second_tier=" $(grep -v '^#' "$(dirname "$0")/second-tier-crates.txt" | tr '\n' ' ')"
 
 # Sets `group` for PACKAGE/PROGRAM/TEST. The first match counts.
 find_group() {
+  if [[ $second_tier = *" ${1%%/*} "* ]]; then group=second; return; fi
   case $1 in
-    # They need root, Python or git.
+    # They need root or Python.
     raft-node/*_a_disk_that_is_really_full | server-kubelet/*::a_busy_mount_* | server-network/*/kernel::tests::* | \
-      server-rule-planner/*/the_real_kernel_* | trireme-local/*::the_ports_of_a_stopped_process_* | tests-tidy/*) group=second ;;
+      server-rule-planner/*/the_real_kernel_* | trireme-local/*::the_ports_of_a_stopped_process_*) group=second ;;
     # They stage races of less than half a second.
     raft-node/clusters/*::@(a_quorum_that_is_late_once|survivors_of_a_killed_leader_do_not_stand|a_leader_that_loses_its_quorum_again)_* | \
       raft-node/clusters/*::@(a_member_whose_disk_went_back|a_majority_that_went_back)_*) group=nightly ;;
@@ -30,7 +32,7 @@ find_group() {
 
     # They count seeds, not seconds.
     tests-sim/@(model|planted)/*) group=idle ;;
-    @(tests-e2e|tests-bench|tests-sim|tests-sweep|jepsen)/*) group=second ;;
+    @(tests-e2e|tests-sim)/*) group=second ;;
     *) group=quick ;;
   esac
 }
