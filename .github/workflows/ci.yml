@@ -16,14 +16,20 @@ jobs:
       image: rust:1.95.0-bookworm
       # Nodes need namespaces, and a /tmp that is not an overlay.
       options: --privileged --init --volume /tmp
-    timeout-minutes: 150
+    # Without the cache, earlier releases are built first.
+    timeout-minutes: 300
     steps:
       - uses: actions/checkout@v5
         with:
+          # Earlier releases are built from the history.
+          fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: ~/.cache/trireme
           key: ci-${{ hashFiles('raft/rocksdb/**', 'tests/suite/*.py', 'x') }}
+          restore-keys: ci-
       - run: .ci/run
+        env:
+          TRIREME_BUILD_RELEASES: 1

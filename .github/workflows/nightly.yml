@@ -1,7 +1,8 @@
 name: Nightly
 on:
   schedule:
-    - cron: 17 2 * * *
+    - cron: 17 2 * * 0
+    - cron: 17 2 * * 1-6
   workflow_dispatch:
     inputs:
       seed:
@@ -9,7 +10,25 @@ on:
 permissions:
   contents: read
 jobs:
+  build:
+    # A private repository pays for its runners, so it runs only on Sundays.
+    if: ${{ !github.event.repository.private || github.event.schedule != '17 2 * * 1-6' }}
+    runs-on: ubuntu-24.04
+    container: rust:1.95.0-bookworm
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: ./x build
+      - uses: actions/upload-artifact@v6
+        with:
+          name: binary
+          path: target/release/trireme
+          if-no-files-found: error
+          retention-days: 7
   nightly:
+    needs: build
     strategy:
       fail-fast: false
       matrix:
@@ -27,11 +46,20 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: ~/.cache/trireme
           key: nightly-${{ matrix.part }}-${{ hashFiles('raft/rocksdb/**', 'tests/suite/*.py', 'x') }}
           restore-keys: nightly-${{ matrix.part }}-
+      - uses: actions/download-artifact@v7
+        with:
+          name: binary
+          path: target/artifact
+      # The suite counts instructions only in its own build, and chaos needs the assertions of the dev profile.
+      - if: matrix.part != 'suite' && matrix.part != 'chaos'
+        run: |
+          chmod +x target/artifact/trireme
+          echo "TRIREME_BIN=$PWD/target/artifact/trireme" >>"$GITHUB_ENV"
       - if: matrix.part == 'charts' && vars.CHARTS_URL != ''
         run: |
           curl --fail --location "$CHARTS_URL" | tar -xz --one-top-level=/tmp/charts
@@ -43,7 +71,7 @@ jobs:
           SEED: ${{ inputs.seed }}
           PART: ${{ matrix.part }}
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: histories-${{ matrix.part }}
           path: |

@@ -4,6 +4,9 @@ on:
     tags: ["v[0-9]*"]
 permissions:
   contents: read
+env:
+  # The host of the site's container registry, which no context of a workflow names.
+  REGISTRY: ${{ vars.REGISTRY }}
 jobs:
   test:
     uses: ./.github/workflows/ci.yml
@@ -23,19 +26,10 @@ jobs:
           grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
           grep -Fx "## ${GITHUB_REF_NAME#v}" CHANGELOG.md
       - uses: ./.github/actions/setup
-      - name: Download containerd for the offline archives
-        run: |
-          mkdir /tmp/containerd
-          cd /tmp/containerd
-          while read -r _ name; do
-            curl -fsSLO "https://github.com/containerd/containerd/releases/download/v$(echo "$name" | cut -d- -f3)/$name"
-          done <"$GITHUB_WORKSPACE/deploy/containerd.sha256"
-          sha256sum --check "$GITHUB_WORKSPACE/deploy/containerd.sha256"
       - run: ./x release
         env:
-          TRIREME_CONTAINERD: /tmp/containerd
           TRIREME_RELEASE_URL: ${{ github.server_url }}/${{ github.repository }}/releases/download/${{ github.ref_name }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: dist
           path: target/dist
@@ -43,6 +37,15 @@ jobs:
   # The published binary is compiled differently from the one that CI tests, and a compiler's bugs depend on that.
   test-artifact:
     needs: build
+    # Each is a job, so that one can be run again alone.
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          - ./x test --all
+          - ./x machines test --runtime containerd2
+          - ./x machines lifecycle test_release test_upgrade upgrade_from a_downgrade
+          - ./x chaos release --minutes 10
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95.0-bookworm
@@ -61,7 +64,13 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - uses: actions/download-artifact@v5
+      # CI's cache on the main branch has the earlier releases.
+      - uses: actions/cache/restore@v5
+        with:
+          path: ~/.cache/trireme
+          key: ci-${{ hashFiles('raft/rocksdb/**', 'tests/suite/*.py', 'x') }}
+          restore-keys: ci-
+      - uses: actions/download-artifact@v7
         with:
           name: dist
           path: target/dist
@@ -69,12 +78,11 @@ jobs:
         run: |
           chmod +x target/dist/trireme-*-linux-amd64 target/dist/install.sh
           install -D target/dist/trireme-*-linux-amd64 "$TRIREME_BIN"
-      - run: ./x test --all
-      - run: ./x machines lifecycle test_release test_upgrade upgrade_from a_downgrade
-      - run: ./x chaos release --minutes 10
+      - run: ${{ matrix.command }}
   # The jobs that can write run no code of the dependencies.
   publish:
-    needs: [test, test-artifact]
+    # Last, so that a public release has all its parts.
+    needs: [images, go-module]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -85,7 +93,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         with:
           name: dist
           path: dist
@@ -97,12 +105,35 @@ jobs:
       - name: Publish the files with the changelog's section
         run: |
           awk -v version="${GITHUB_REF_NAME#v}" '/^## / { inside = ($2 == version); next } inside' CHANGELOG.md >notes.md
+          [ -z "$REGISTRY" ] || echo "For Compose: \`TRIREME_IMAGE=$REGISTRY/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}\`" >>notes.md
           gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --notes-file notes.md --prerelease="$IS_PRERELEASE"
         env:
           GH_TOKEN: ${{ github.token }}
           IS_PRERELEASE: ${{ contains(github.ref_name, '-') }}
+  images:
+    needs: [test, test-artifact]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v7
+        with:
+          name: dist
+          path: dist
+      - name: Push the images under this repository's name
+        run: |
+          [ -n "$REGISTRY" ] || { echo "::warning::No image was pushed: set the repository variable REGISTRY"; exit 0; }
+          docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          deploy/push-images.sh dist "$REGISTRY/$GITHUB_REPOSITORY"
+        env:
+          TOKEN: ${{ github.token }}
   go-module:
-    needs: publish
+    needs: [test, test-artifact]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:

@@ -9,8 +9,8 @@ runs:
         cache: false
     - uses: actions/setup-node@v5
       with:
-        node-version: 20
-    - uses: mamba-org/setup-micromamba@v2
+        node-version: 24
+    - uses: mamba-org/setup-micromamba@v3
       with:
         micromamba-binary-path: /usr/local/bin/micromamba
         init-shell: none
