@@ -19,7 +19,7 @@ mod plugins;
 mod queue;
 mod scheduler;
 
-pub use cache::Resource;
+pub use cache::{LabelIndex, Resource, SelectorIndex};
 pub use config::{Config, Extender, ExtenderTls};
 pub use daemon::{Daemon, Fit, tolerations};
 pub use decisions::{

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod domains;
+mod label_index;
 mod multimap;
 mod node_info;
 mod objects;
@@ -9,6 +10,7 @@ mod placements;
 
 pub use cluster::Cluster;
 pub use domains::Domains;
+pub use label_index::{LabelIndex, SelectorIndex};
 pub use multimap::MultiMap;
 pub use node_info::{NodeIndex, NodeInfo};
 pub use objects::{Cached, Index, Objects, Resource, claim_class, key_of, key_of_reference};

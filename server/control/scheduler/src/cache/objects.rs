@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api_json::{Text, Value};
+use api_kinds::selector::Selector;
 use api_types::core::{ObjectReference, PersistentVolume, PersistentVolumeClaim};
 use api_types::meta::{ObjectMeta, PartialObjectMetadata};
 use api_types::resource::{ResourceClaim, ResourceSlice};
@@ -13,7 +14,8 @@ use api_types::{View, apps, core, policy, resource, scheduling, storage, typed};
 use panic_boundary::{Part, contain};
 use raft_state::Entry;
 
-use super::MultiMap;
+use super::{MultiMap, SelectorIndex};
+use crate::model::PodClass;
 
 /// The view of a [`Resource`]'s objects.
 pub trait Cached: View {
@@ -148,6 +150,11 @@ fn indexer(resource: Resource) -> Option<Indexer> {
     })
 }
 
+/// The selector of a Service; `None` if it selects no pods.
+fn service_selector(service: &core::Service) -> Option<Selector> {
+    Some(Selector::from_map(service.spec().selector().json())).filter(|selector| !selector.is_empty())
+}
+
 /// What plugins read of an object: of Services and workloads, only the selector.
 fn reduced(resource: Resource, object: Value) -> Value {
     macro_rules! selector_of {
@@ -195,6 +202,7 @@ impl Slot {
 pub struct Objects {
     slots: [BTreeMap<Text, Slot>; Resource::ALL.len()],
     indexes: MultiMap<(Resource, Index), Text>,
+    services: SelectorIndex<Text>,
     /// Counts the changes.
     pub version: u64,
 }
@@ -221,6 +229,13 @@ impl Objects {
 
     pub fn by<T: Cached>(&self, index: Index) -> impl Iterator<Item = &T> {
         self.indexes.get(&(T::RESOURCE, index)).filter_map(|key| self.get(key))
+    }
+
+    /// The selectors of the Services that a class is behind.
+    pub fn service_selectors(&self, class: &PodClass) -> impl Iterator<Item = Selector> {
+        let keys = self.services.candidates(&class.namespace, class.labels.iter()).into_iter();
+        keys.filter_map(|key| service_selector(self.get(key)?))
+            .filter(|selector| selector.matches_json(class.labels.json()))
     }
 
     /// The volume that a claim names.
@@ -256,6 +271,12 @@ impl Objects {
                 indexer(resource).and_then(|indexer| contain(Part::View, || slot.current().map(indexer)).ok()?);
             for index in indexes.unwrap_or_default() {
                 self.indexes.set((resource, index), key.into(), is_present);
+            }
+            if resource == Resource::Service
+                && let Some((namespace, _)) = key.split_once('/')
+                && let Ok(Some(selector)) = contain(Part::View, || service_selector(core::Service::of(slot.current()?)))
+            {
+                self.services.set(namespace, &selector, &key.into(), is_present);
             }
         };
         index(slot, false);

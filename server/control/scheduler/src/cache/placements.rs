@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api_json::Text;
-use api_kinds::selector::{Operator, Selector};
+use api_kinds::selector::Selector;
 use api_types::View;
 
-use super::{MultiMap, NodeIndex};
+use super::{LabelIndex, MultiMap, NodeIndex, SelectorIndex};
 use crate::model::{ClassId, Pod, PodClass, PodKey};
+
+/// Where terms for several namespaces are listed. No namespace has this name.
+const ANY_NAMESPACE: &str = "*";
 
 /// The placed pods of a class.
 pub struct Placement {
@@ -28,9 +30,9 @@ pub struct PodCount {
 #[derive(Default)]
 pub struct Placements {
     classes: BTreeMap<ClassId, Placement>,
-    by_label: MultiMap<(Text, Text), ClassId>,
+    by_label: LabelIndex,
     by_priority: BTreeSet<(i64, ClassId)>,
-    with_pod_terms: BTreeSet<ClassId>,
+    by_pod_term: SelectorIndex<ClassId>,
     /// By `namespace/name` of a PersistentVolumeClaim.
     pub by_claim: MultiMap<String, PodKey>,
     /// By `namespace/name` of a PodGroup.
@@ -60,40 +62,33 @@ impl Placements {
     }
 
     fn index(&mut self, class: &PodClass, is_placed: bool) {
-        for (key, value) in class.labels.iter() {
-            self.by_label.set((key.into(), value.into()), class.id, is_placed);
+        self.by_label.set(&class.namespace, class.labels.iter(), class.id, is_placed);
+        for term in class.pod_terms() {
+            self.by_pod_term.set(term.only_namespace().unwrap_or(ANY_NAMESPACE), &term.selector, &class.id, is_placed);
         }
         if is_placed {
             self.by_priority.insert((class.priority, class.id));
-            self.with_pod_terms.extend(class.pod_terms().next().map(|_| class.id));
         } else {
             self.by_priority.remove(&(class.priority, class.id));
-            self.with_pod_terms.remove(&class.id);
             self.classes.remove(&class.id);
         }
     }
 
-    /// The classes, of any namespace, whose labels match. The rarest label that the selector demands narrows the search.
-    pub fn matching(&self, selector: &Selector) -> impl Iterator<Item = &Placement> {
-        let narrowed = selector.0.iter().filter_map(|requirement| {
-            let values = match &requirement.operator {
-                Operator::Equals(value) => std::slice::from_ref(value),
-                Operator::In(values) => values,
-                _ => return None,
-            };
-            let sets = values.iter().map(|value| self.by_label.get(&(Text::new(&requirement.key), Text::new(value))));
-            Some(sets.collect::<Vec<_>>())
-        });
-        let ids: BTreeSet<_> = match narrowed.min_by_key(|sets| sets.iter().map(|set| set.len()).sum::<usize>()) {
-            Some(sets) => sets.into_iter().flatten().collect(),
-            None => self.classes.keys().collect(),
-        };
-        ids.into_iter().map(|id| &self.classes[id]).filter(|placed| selector.matches_json(placed.class.labels.json()))
+    /// The classes whose labels match, in one namespace or in all.
+    pub fn matching(&self, namespace: Option<&str>, selector: &Selector) -> impl Iterator<Item = &Placement> {
+        let ids =
+            self.by_label.candidates(namespace, selector).unwrap_or_else(|| self.classes.keys().copied().collect());
+        ids.into_iter().map(|id| &self.classes[&id]).filter(move |placed| {
+            namespace.is_none_or(|name| name == placed.class.namespace.as_str())
+                && selector.matches_json(placed.class.labels.json())
+        })
     }
 
-    /// The classes with pod affinity or anti-affinity.
-    pub fn with_pod_terms(&self) -> impl Iterator<Item = &Placement> {
-        self.with_pod_terms.iter().map(|id| &self.classes[id])
+    /// The classes whose pod affinity or anti-affinity may select a class.
+    pub fn selecting(&self, class: &PodClass) -> impl Iterator<Item = &Placement> {
+        let ids = [class.namespace.as_str(), ANY_NAMESPACE]
+            .map(|name| self.by_pod_term.candidates(name, class.labels.iter()));
+        ids.into_iter().flatten().map(|id| &self.classes[id])
     }
 
     pub fn has_priority_below(&self, priority: i64) -> bool {

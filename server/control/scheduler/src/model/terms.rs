@@ -82,6 +82,14 @@ impl PodTerm {
         terms.iter().map(|term| (term.weight().unwrap_or(0), Self::of(term.pod_affinity_term(), metadata)))
     }
 
+    /// The namespace of the pods that it selects, if there is just one.
+    pub fn only_namespace(&self) -> Option<&str> {
+        match (&self.namespaces[..], &self.namespace_selector) {
+            ([only], None) => Some(only.as_str()),
+            _ => None,
+        }
+    }
+
     fn of(term: &PodAffinityTerm, metadata: &ObjectMeta) -> Self {
         let mut namespaces: Vec<Text> = term.namespaces().iter().map(Text::from).collect();
         let namespace_selector =

@@ -56,8 +56,9 @@ impl Plugin for InterPodAffinity {
         for term in &pod.class.affinity {
             state.tally(Relation::Wanted, &term.topology_key, cluster);
         }
-        let selected = pod.class.pod_terms().flat_map(|term| cluster.placements.matching(&term.selector));
-        let related = selected.chain(cluster.placements.with_pod_terms());
+        let selected =
+            pod.class.pod_terms().flat_map(|term| cluster.placements.matching(term.only_namespace(), &term.selector));
+        let related = selected.chain(cluster.placements.selecting(&pod.class));
         for placed in related.map(|placed| (placed.class.id, placed)).collect::<BTreeMap<_, _>>().into_values() {
             for (relation, key, weight) in state.relations(&placed.class, cluster) {
                 let tally = state.tally(relation, &key, cluster);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use api_json::{Text, Value};
 use api_kinds::selector::Selector;
 use api_types::apps::{ReplicaSet, StatefulSet};
-use api_types::core::{ReplicationController, Service, TopologySpreadConstraint, UnsatisfiableConstraintAction};
+use api_types::core::{ReplicationController, TopologySpreadConstraint, UnsatisfiableConstraintAction};
 use api_types::{View, typed};
 use serde::Deserialize;
 
@@ -94,9 +94,7 @@ fn default_selector(class: &PodClass, objects: &Objects) -> Selector {
             _ => return None,
         })
     });
-    let of_services = objects.in_namespace::<Service>(&class.namespace).map(|service| service.spec().selector());
-    let matching = of_services.filter(|labels| labels.iter().all(|(key, value)| class.labels.get(key) == Some(value)));
-    Selector(matching.map(|labels| Selector::from_map(labels.json())).chain(of_owner).flat_map(|one| one.0).collect())
+    Selector(objects.service_selectors(class).chain(of_owner).flat_map(|one| one.0).collect())
 }
 
 impl Plugin for PodTopologySpread {
@@ -166,10 +164,8 @@ impl DomainCounts {
             floor: 0,
             selects_itself: constraint.selector.matches_json(class.labels.json()),
         };
-        for placed in cluster.placements.matching(&constraint.selector) {
-            if placed.class.namespace == class.namespace {
-                placed.nodes.iter().for_each(|(node, count)| tally.add(*node, count.staying));
-            }
+        for placed in cluster.placements.matching(Some(class.namespace.as_str()), &constraint.selector) {
+            placed.nodes.iter().for_each(|(node, count)| tally.add(*node, count.staying));
         }
         tally
     }
