@@ -2,7 +2,7 @@
 //!
 //! `pods/eviction` takes from the status that is kept here, and writes down whom it took; both write only over what they have read.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use api_json::Value;
 use api_kinds::equality::same;
@@ -15,8 +15,8 @@ use api_types::{ConditionStatus, ListOf, MapOf, Null, Time, View as _, typed};
 
 use super::ownership::Workload;
 use super::scale::Scale;
-use crate::objects::{Meta, NodeExt, Owner, Pod, amount, label_key};
-use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
+use crate::objects::{Meta, NodeExt, Owner, Pod, amount};
+use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
 type Budget<'a> = Workload<'a, PodDisruptionBudget>;
 
@@ -31,9 +31,11 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         return vec![change.key.clone()];
     }
     if change.differs(Node::is_unreachable) {
-        let namespaces: BTreeSet<_> = view.pods.on_node(&change.key.name).map(|pod| &*pod.meta.namespace).collect();
-        let budgets = namespaces.into_iter().flat_map(|namespace| view.list(&POD_DISRUPTION_BUDGET, namespace));
-        return budgets.map(|(key, _)| key.clone()).collect();
+        return view
+            .pods
+            .on_node(&change.key.name)
+            .flat_map(|pod| view.selecting(&POD_DISRUPTION_BUDGET, &pod.meta))
+            .collect();
     }
     let namespace = &change.key.namespace;
     let is_pod = change.is(&POD);
@@ -46,15 +48,7 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     };
     let pods = pods.into_iter().filter(|pod| pod.namespace == *namespace);
     let by_labels: BTreeMap<_, _> = pods.map(|pod| (&pod.labels, pod)).collect();
-    by_labels.into_values().flat_map(|pod| budgets_of(view, pod)).collect()
-}
-
-/// The budgets that select a pod.
-fn budgets_of(view: &View, pod: &Meta) -> impl Iterator<Item = Key> {
-    let indexes = label_key::all_of(pod).map(Index::BudgetsOfLabel);
-    let candidates =
-        indexes.chain([Index::BudgetsWithoutLabel(pod.namespace.clone())]).flat_map(|index| view.keys(index));
-    candidates.filter(|key| Budget::find(view, key).is_some_and(|budget| budget.selects(pod))).cloned()
+    by_labels.into_values().flat_map(|pod| view.selecting(&POD_DISRUPTION_BUDGET, pod)).collect()
 }
 
 /// The pods for which [`scale`] reads an owner: its own, and those of its ReplicaSets.
@@ -81,11 +75,7 @@ struct Expected {
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
     let Some(budget) = Budget::find(view, key) else { return plan };
-    let mut pods: Vec<&Pod> = match label_key::of_budget(&key.namespace, &budget) {
-        Some(label) => view.pods_by(Index::PodsOfLabel(label)).map(|pod| &**pod).collect(),
-        None => view.pods.in_namespace(&key.namespace).map(|pod| &**pod).collect(),
-    };
-    pods.retain(|pod| budget.selects(&pod.meta));
+    let pods = view.pods.matching(&key.namespace, &budget.selector);
     let mut events = Vec::new();
     if pods.is_empty() {
         events.push(budget.normal("NoPods", "No matching pods found"));

@@ -129,13 +129,7 @@ pub(super) fn wakes<K: Selecting>(view: &View, change: &Change) -> Vec<Key> {
             Some(owner) if owner.kind == kind.kind => keys.push(Key::new(&meta.namespace, &owner.name)),
             Some(_) => {}
             // It may be taken in.
-            None => {
-                let selects = |object: &K| {
-                    Selector::from_object(object.selector().json()).matches(|label| meta.labels.get(label))
-                };
-                let selecting = view.all::<K>(&meta.namespace).filter(|(_, object)| selects(object));
-                keys.extend(selecting.map(|(key, _)| key.clone()));
-            }
+            None => keys.extend(view.selecting(kind, meta)),
         }
     }
     keys.dedup();

@@ -17,7 +17,7 @@ use api_types::{View as _, typed};
 use raft_state::{Entry, Revision};
 
 use crate::intent::difference;
-use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
+use crate::{Change, Controller, Index, Intent, Key, Now, Plan, Target, View};
 
 pub(super) static CONTROLLER: Controller =
     Controller { delay_us, ..Controller::new("resourcequota-controller", wakes, reconcile).of(&RESOURCE_QUOTA) };
@@ -32,11 +32,13 @@ const CHECK_DELAY_US: i64 = 5_000_000;
 const PENDING_LIMIT_US: i64 = 60_000_000;
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
-    let defines_kind = change.is(&CUSTOM_RESOURCE_DEFINITION);
-    if !change.kind.namespaced() && !defines_kind {
+    if change.is(&CUSTOM_RESOURCE_DEFINITION) {
+        return view.keys(Index::CountingQuotas).cloned().collect();
+    }
+    if !change.kind.namespaced() {
         return Vec::new();
     }
-    let is_affected = |name: &str| if defines_kind { name.starts_with("count/") } else { counts(change.kind, name) };
+    let is_affected = |name: &str| counts(change.kind, name);
     let quotas = view.all::<ResourceQuota>(&change.key.namespace);
     let affected = quotas.filter(|(_, quota)| quota.spec().hard().keys().any(is_affected));
     affected.map(|(key, _)| key.clone()).chain(change.key_if(&RESOURCE_QUOTA)).collect()

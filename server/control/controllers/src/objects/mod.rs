@@ -1,7 +1,6 @@
 //! The fields of API objects that controllers read.
 
 mod job_pod;
-pub(crate) mod label_key;
 mod labels;
 pub(crate) mod lazy_object;
 mod meta;

@@ -312,6 +312,11 @@ impl Pod {
         matches!(self.phase, Phase::Succeeded | Phase::Failed)
     }
 
+    /// Whether it waits for a ResourceClaim to be created from a template.
+    pub fn lacks_claims(&self) -> bool {
+        self.claims.as_ref().is_some_and(|claims| !claims.pending_templates.is_empty())
+    }
+
     /// Whether it is ready and active.
     pub fn ready(&self) -> bool {
         self.ready_since_us.is_some() && self.active()

@@ -1,21 +1,27 @@
 //! Secondary indexes of the view: the keys of objects by a value in them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use api_cache::SmallMap;
 use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::apps::controller_revision::CONTROLLER_REVISION;
+use api_kinds::apps::deployment::DEPLOYMENT;
 use api_kinds::apps::replica_set::REPLICA_SET;
+use api_kinds::apps::stateful_set::STATEFUL_SET;
+use api_kinds::core::replication_controller::REPLICATION_CONTROLLER;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
 use api_types::View;
-use api_types::core::{Node, PersistentVolume, PersistentVolumeClaim, Service};
-use api_types::policy::PodDisruptionBudget;
+use api_types::autoscaling::HorizontalPodAutoscaler;
+use api_types::core::{Node, PersistentVolume, PersistentVolumeClaim, ResourceQuota, Service};
 use api_types::resource::{ResourceClaim, ResourceSlice};
 use api_types::storage::VolumeAttachment;
 
 use crate::Key;
-use crate::objects::{Meta, NodeExt, Pod, VolumeOrClaim, label_key, service, storage};
+use crate::objects::{Meta, NodeExt, Pod, VolumeOrClaim, service, storage};
+
+/// The built-in kinds that an autoscaler can scale.
+pub(crate) static SCALABLE: [&Kind; 4] = [&DEPLOYMENT, &REPLICA_SET, &STATEFUL_SET, &REPLICATION_CONTROLLER];
 
 /// A set of objects that a controller looks up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,15 +52,12 @@ pub enum Index {
     ClaimsOfDriver(String),
     /// The ResourceSlices of a driver that have a tainted device.
     TaintedSlices(String),
-    /// The Services of a namespace whose selector has a label: `Key::new(namespace, "label=value")`. A Service is listed under
-    /// one of its labels only.
-    ServicesOfLabel(Key),
-    /// The same for PodDisruptionBudgets, by their `matchLabels`.
-    BudgetsOfLabel(Key),
-    /// The PodDisruptionBudgets of a namespace that have no `matchLabels`.
-    BudgetsWithoutLabel(String),
-    /// The pods that have a label. Kept only for the labels under which a Service or a budget is listed.
-    PodsOfLabel(Key),
+    /// The pods of a namespace that wait for a ResourceClaim to be created from a template.
+    PodsLackingClaims(String),
+    /// The HorizontalPodAutoscalers of the built-in workloads with a name.
+    AutoscalersOfWorkload(Key),
+    /// The other HorizontalPodAutoscalers of a namespace. The view does not have the selectors of their targets.
+    AutoscalersOfCustomKinds(String),
     /// The EndpointSlices that name a Service and have no owner.
     OrphanSlices(Key),
     /// The ControllerRevisions of a namespace that have no controller.
@@ -63,6 +66,8 @@ pub enum Index {
     OrphanReplicaSets(String),
     /// The ClusterRoles that may have an `aggregationRule`: the word occurs in them.
     AggregatingRoles,
+    /// The ResourceQuotas with a `count/` limit, which may name a custom kind.
+    CountingQuotas,
     /// The Services with the topology mode Auto.
     TopologyAwareServices,
     /// The nodes whose condition Ready is False or Unknown.
@@ -77,46 +82,11 @@ pub enum Index {
 #[derive(Default)]
 pub(super) struct Indexes {
     keys: BTreeMap<Index, SmallMap<Key, ()>>,
-    /// The labels for which [`Index::PodsOfLabel`] is kept.
-    selected: BTreeSet<Key>,
 }
 
 impl Indexes {
     pub(super) fn get(&self, index: &Index) -> Option<&SmallMap<Key, ()>> {
         self.keys.get(index)
-    }
-
-    /// The indexes that list a pod.
-    pub(super) fn of_pod(&self, pod: &Pod) -> Vec<Index> {
-        let volumes = pod.volume_claims().map(Index::PodsOfVolumeClaim);
-        let resources = pod.resource_claims().map(Index::PodsOfResourceClaim);
-        let finished = (pod.finished() && !pod.meta.deleting).then_some(Index::FinishedPods);
-        let labels = (!self.selected.is_empty()).then(|| label_key::all_of(&pod.meta)).into_iter().flatten();
-        let labels = labels.filter(|label| self.selected.contains(label)).map(Index::PodsOfLabel);
-        let failover = pod
-            .failover
-            .filter(|_| !pod.finished() || (pod.meta.deleting && !pod.is_force_deleted))
-            .map(|_| Index::FailoverPods((*pod.node).to_owned()));
-        let group = pod.group().map(Index::PodsOfGroup);
-        volumes.chain(resources).chain(finished).chain(labels).chain(group).chain(failover).collect()
-    }
-
-    /// Starts to list the pods with a label, given those of its namespace.
-    pub(super) fn select<'a>(&mut self, label: &Key, pods: impl Iterator<Item = &'a Pod>) {
-        if self.selected.insert(label.clone()) {
-            for pod in pods.filter(|pod| label_key::is_on(&pod.meta, label)) {
-                self.insert(vec![Index::PodsOfLabel(label.clone())], &pod.meta.key());
-            }
-        }
-    }
-
-    /// Stops listing the pods with a label, unless a Service or a budget is still listed under it.
-    pub(super) fn release(&mut self, label: Key) {
-        let users = [Index::ServicesOfLabel(label.clone()), Index::BudgetsOfLabel(label.clone())];
-        if !users.iter().any(|index| self.keys.contains_key(index)) {
-            self.selected.remove(&label);
-            self.keys.remove(&Index::PodsOfLabel(label));
-        }
     }
 
     pub(super) fn insert(&mut self, indexes: Vec<Index>, key: &Key) {
@@ -132,6 +102,20 @@ impl Indexes {
             }
         }
     }
+}
+
+/// The indexes that list a pod.
+pub(super) fn of_pod(pod: &Pod) -> Vec<Index> {
+    let volumes = pod.volume_claims().map(Index::PodsOfVolumeClaim);
+    let resources = pod.resource_claims().map(Index::PodsOfResourceClaim);
+    let finished = (pod.finished() && !pod.meta.deleting).then_some(Index::FinishedPods);
+    let lacking = pod.lacks_claims().then(|| Index::PodsLackingClaims(pod.meta.namespace.clone()));
+    let failover = pod
+        .failover
+        .filter(|_| !pod.finished() || (pod.meta.deleting && !pod.is_force_deleted))
+        .map(|_| Index::FailoverPods((*pod.node).to_owned()));
+    let group = pod.group().map(Index::PodsOfGroup);
+    volumes.chain(resources).chain(finished).chain(lacking).chain(group).chain(failover).collect()
 }
 
 /// The indexes that list an object of a built-in kind.
@@ -155,22 +139,13 @@ pub(super) fn of_object(kind: &Kind, key: &Key, object: &Value) -> Vec<Index> {
             let is_tainted = spec.devices().iter().any(|device| !device.taints().is_empty());
             is_tainted.then(|| Index::TaintedSlices(spec.driver().to_owned())).into_iter().collect()
         }
-        "Service" => of_service(key, Service::of(object)),
-        "PodDisruptionBudget" => match selected_label(kind, key, object) {
-            Some(label) => vec![Index::BudgetsOfLabel(label)],
-            None => vec![Index::BudgetsWithoutLabel(key.namespace.clone())],
-        },
+        "Service" if service::is_topology_aware(Service::of(object)) => vec![Index::TopologyAwareServices],
+        "HorizontalPodAutoscaler" => vec![of_autoscaler(key, HorizontalPodAutoscaler::of(object))],
+        "ResourceQuota" if ResourceQuota::of(object).spec().hard().keys().any(|name| name.starts_with("count/")) => {
+            vec![Index::CountingQuotas]
+        }
         "Node" if Node::of(object).is_unready() => vec![Index::UnreadyNodes],
         _ => Vec::new(),
-    }
-}
-
-/// The label by which the pods of an object of a built-in kind are looked up.
-pub(super) fn selected_label(kind: &Kind, key: &Key, object: &Value) -> Option<Key> {
-    match kind.kind {
-        "Service" => label_key::of_service(&key.namespace, Service::of(object)),
-        "PodDisruptionBudget" => label_key::of_budget(&key.namespace, PodDisruptionBudget::of(object)),
-        _ => None,
     }
 }
 
@@ -210,13 +185,11 @@ fn of_attributes_classes(object: &impl VolumeOrClaim) -> impl Iterator<Item = In
     object.attributes_classes().map(|class| Index::UsersOfAttributesClass(class.to_owned()))
 }
 
-fn of_service(key: &Key, service: &Service) -> Vec<Index> {
-    let Some(label) = label_key::of_service(&key.namespace, service).map(Index::ServicesOfLabel) else {
-        return Vec::new();
-    };
-    let modes = ["service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode"];
-    match modes.iter().find_map(|name| service.metadata().annotations().get(name)) {
-        Some("Auto" | "auto") => vec![label, Index::TopologyAwareServices],
-        _ => vec![label],
+fn of_autoscaler(key: &Key, autoscaler: &HorizontalPodAutoscaler) -> Index {
+    let target = autoscaler.spec().scale_target_ref();
+    if SCALABLE.iter().any(|kind| kind.kind == target.kind() && kind.api_version() == target.api_version()) {
+        Index::AutoscalersOfWorkload(Key::new(&key.namespace, target.name()))
+    } else {
+        Index::AutoscalersOfCustomKinds(key.namespace.clone())
     }
 }

@@ -11,8 +11,11 @@ mod kinds;
 mod lookups;
 mod pages;
 mod pods;
+mod pods_by_labels;
+mod selectors;
 
 pub use indexes::Index;
+pub(crate) use indexes::SCALABLE;
 pub use kinds::{KindId, id_of};
 pub use pods::Pods;
 
@@ -20,14 +23,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_cache::SmallMap;
-use api_json::Value;
+use api_json::{Text, Value};
 use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
 use api_kinds::rbac::CLUSTER_ROLE;
 use api_kinds::{Kind, Scope, apps, core, pod};
 use api_types::rbac::ClusterRole;
 use panic_boundary::{Panic, Part, contain};
 use raft_state::{Entry, Event, Revision, Snapshot};
-use server_scheduler::{Daemon, Node};
+use server_scheduler::{Daemon, Node, SelectorIndex};
 
 use self::cached_kinds::{has_relevant_metadata, is_cached, is_unparsed};
 use self::decoded::{Content, Decoded};
@@ -90,6 +93,8 @@ pub struct View {
     pub(crate) aggregated: AggregatedCache,
     kinds: Kinds,
     indexes: Indexes,
+    /// The names of the objects that have a selector.
+    selectors: BTreeMap<KindId, SelectorIndex<Text>>,
     /// By the UID of an owner. Pods stand here themselves: a workload reads all of its own for each decision.
     dependents: Groups<String, ObjectRef, Option<Arc<Pod>>>,
 }
@@ -99,9 +104,7 @@ impl View {
     pub fn new(snapshot: &Snapshot, ca_pem: String) -> Self {
         let mut view = Self { revision: snapshot.revision(), snapshot: snapshot.clone(), ca_pem, ..Self::default() };
         view.load(&CUSTOM_RESOURCE_DEFINITION);
-        let mut kinds: Vec<_> = view.kinds.all().filter(|kind| !kind.is(&CUSTOM_RESOURCE_DEFINITION)).collect();
-        // Pods come last, or each Service and budget would search them.
-        kinds.sort_by_key(|kind| kind.is(&pod::POD));
+        let kinds: Vec<_> = view.kinds.all().filter(|kind| !kind.is(&CUSTOM_RESOURCE_DEFINITION)).collect();
         for kind in kinds {
             view.load(kind);
         }
@@ -170,10 +173,6 @@ impl View {
         let (old_meta, old_object) = self.cached(&object_ref);
         let pods = self.update_object(&object_ref, event);
         let (kind, key) = (object_ref.0.kind(), &object_ref.1);
-        // After the update, so that a new version with the same label keeps the list of pods.
-        if let Some(label) = old_object.as_ref().and_then(|old| indexes::selected_label(kind, key, old)) {
-            self.indexes.release(label);
-        }
         if kind.is(&CLUSTER_ROLE) {
             self.index_role(key, (!event.deleted).then_some(&*event.entry));
         }
@@ -240,6 +239,7 @@ impl View {
             Some(Decoded::Other(meta, content)) => {
                 self.remove(object_ref);
                 self.insert(object_ref, content);
+                self.index_selector(kind, key, true);
                 self.indexes.insert(indexes::of_metadata(kind, &meta), key);
                 self.add_dependent(object_ref, &meta, None);
                 self.aggregated.record_deletion(&meta);
@@ -258,12 +258,12 @@ impl View {
         let key = &object_ref.1;
         let (old, new) = self.pods.insert(key, pod);
         if let Some(old) = &old {
-            self.indexes.remove(self.indexes.of_pod(old), key);
+            self.indexes.remove(indexes::of_pod(old), key);
             if old.meta.owners != new.meta.owners {
                 self.remove_dependent(object_ref, &old.meta);
             }
         }
-        self.indexes.insert(self.indexes.of_pod(&new), key);
+        self.indexes.insert(indexes::of_pod(&new), key);
         self.add_dependent(object_ref, &new.meta, Some(&new));
         self.aggregated.record_deletion(&new.meta);
         [old, Some(new)]
@@ -286,9 +286,6 @@ impl View {
                 self.with_templates.extend(complete.map(|complete| (object_ref.clone(), complete)));
                 self.nodes.extend(node.map(|node| (key.name.clone(), *node)));
                 self.daemons.extend(daemon.map(|daemon| (key.clone(), *daemon)));
-                if let Some(label) = indexes::selected_label(object_ref.0.kind(), key, &object) {
-                    self.indexes.select(&label, self.pods.in_namespace(&key.namespace).map(|pod| &**pod));
-                }
                 self.indexes.insert(indexes, key);
                 self.whole.insert(object_ref.clone(), Arc::new(object));
             }
@@ -340,11 +337,12 @@ impl View {
         let (kind, key) = (object_ref.0.kind(), &object_ref.1);
         if kind.is(&pod::POD) {
             let pod = self.pods.remove(key)?;
-            self.indexes.remove(self.indexes.of_pod(&pod), key);
+            self.indexes.remove(indexes::of_pod(&pod), key);
             self.remove_dependent(object_ref, &pod.meta);
             return Some(pod);
         }
         let meta = self.metas.remove(object_ref)?;
+        self.index_selector(kind, key, false);
         self.indexes.remove(indexes::of_metadata(kind, &meta), key);
         self.remove_dependent(object_ref, &meta);
         if is_unparsed(kind) {
@@ -495,14 +493,5 @@ impl View {
             .filter(|(id, _)| *id == id_of(&apps::replica_set::REPLICA_SET))
             .filter_map(|(_, key)| self.replica_sets.get(key))
             .filter(move |set| set.meta.controller().is_some_and(|owner| owner.uid == uid))
-    }
-
-    /// ReplicaSets of a namespace.
-    pub fn replica_sets_in(&self, namespace: &str) -> impl Iterator<Item = &Arc<ReplicaSet>> {
-        let namespace = namespace.to_owned();
-        self.replica_sets
-            .range(Key::new(namespace.clone(), "")..)
-            .take_while(move |(key, _)| key.namespace == namespace)
-            .map(|(_, set)| set)
     }
 }

@@ -10,10 +10,11 @@ use api_kinds::selector::Selector;
 
 use super::groups::Groups;
 use super::interner::Interner;
+use super::pods_by_labels::PodsByLabels;
 use crate::Key;
-use crate::objects::{Labels, NamedPort, Owner, Pod, Toleration};
+use crate::objects::{NamedPort, Owner, Pod, Toleration};
 
-/// Pods by key, by node, and those without a controller by their labels.
+/// Pods by key, by node and by their labels.
 #[derive(Default)]
 pub struct Pods {
     namespaces: BTreeMap<String, Namespace>,
@@ -27,7 +28,14 @@ pub struct Pods {
 #[derive(Default)]
 struct Namespace {
     by_name: BTreeMap<Text, Arc<Pod>>,
-    orphans: Groups<Labels, Text, Arc<Pod>>,
+    controlled: PodsByLabels,
+    orphans: PodsByLabels,
+}
+
+impl Namespace {
+    fn index_of(&mut self, pod: &Pod) -> &mut PodsByLabels {
+        if pod.meta.controller().is_some() { &mut self.controlled } else { &mut self.orphans }
+    }
 }
 
 impl Pods {
@@ -46,10 +54,17 @@ impl Pods {
         self.by_node.get(node).map(|(_, pod)| pod)
     }
 
-    /// The pods of a namespace that have no controller and match a selector, which is asked once for all with equal labels.
+    /// The pods of a namespace that have no controller and match a selector.
     pub fn orphans(&self, namespace: &str, selector: &Selector) -> impl Iterator<Item = &Arc<Pod>> {
-        let groups = self.namespaces.get(namespace).into_iter().flat_map(|namespace| namespace.orphans.iter());
-        groups.filter(|(labels, _)| selector.matches(|label| labels.get(label))).flat_map(|(_, pods)| pods.values())
+        self.namespaces.get(namespace).into_iter().flat_map(|namespace| namespace.orphans.matching(selector))
+    }
+
+    /// The pods of a namespace that match a selector, by name.
+    pub fn matching(&self, namespace: &str, selector: &Selector) -> Vec<&Pod> {
+        let indexes = self.namespaces.get(namespace).into_iter().flat_map(|pods| [&pods.controlled, &pods.orphans]);
+        let mut pods: Vec<&Pod> = indexes.flat_map(|index| index.matching(selector)).map(|pod| &**pod).collect();
+        pods.sort_by(|a, b| a.meta.name.cmp(&b.meta.name));
+        pods
     }
 
     /// The pods after a key, in order.
@@ -75,8 +90,8 @@ impl Pods {
         let mut old = None;
         slot.and_modify(|slot| old = Some(std::mem::replace(slot, pod.clone()))).or_insert_with(|| pod.clone());
         if let Some(old) = &old {
-            if old.meta.controller().is_none() {
-                namespace.orphans.remove(&old.meta.labels, &name);
+            if old.meta.labels != pod.meta.labels || old.meta.owners != pod.meta.owners {
+                namespace.index_of(old).remove(&name, old);
             }
             if old.node != pod.node {
                 self.by_node.remove(&old.node, key);
@@ -85,18 +100,14 @@ impl Pods {
         if !pod.node.is_empty() {
             self.by_node.insert(pod.node.clone(), key.clone(), pod.clone());
         }
-        if pod.meta.controller().is_none() {
-            namespace.orphans.insert(pod.meta.labels.clone(), name, pod.clone());
-        }
+        namespace.index_of(&pod).insert(name, &pod);
         (old, pod)
     }
 
     pub(super) fn remove(&mut self, key: &Key) -> Option<Arc<Pod>> {
         let namespace = self.namespaces.get_mut(&key.namespace)?;
         let (name, pod) = namespace.by_name.remove_entry(&*key.name)?;
-        if pod.meta.controller().is_none() {
-            namespace.orphans.remove(&pod.meta.labels, &name);
-        }
+        namespace.index_of(&pod).remove(&name, &pod);
         if namespace.by_name.is_empty() {
             self.namespaces.remove(&key.namespace);
         }

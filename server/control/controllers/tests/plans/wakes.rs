@@ -1,8 +1,9 @@
 //! Controllers that look up what an event concerns miss nothing, and sleep through the rest.
 
 use api_json::{Value, json};
+use api_kinds::policy::POD_DISRUPTION_BUDGET;
 use server_controllers::controllers::ALL;
-use server_controllers::{Index, Key, View};
+use server_controllers::{Key, View};
 use tests_solo::event;
 
 use super::view;
@@ -68,22 +69,48 @@ fn a_pod_and_its_workloads_wake_the_budgets_that_select_it() {
 }
 
 #[test]
-fn the_pods_of_a_label_are_listed_while_anything_selects_it() {
-    let service = stored("core/services", "s", json!({"spec": {"selector": {"app": "a"}}}));
+fn lookups_by_selector_equal_a_scan_after_any_change() {
+    let mut draws = (0_u64..).map(|number| xxhash_rust::xxh3::xxh3_64(&number.to_le_bytes()) as usize);
+    let mut draw = |bound: usize| draws.next().unwrap() % bound;
+    let keys = ["a", "b", "c"];
+    let values = ["", "1", "2", "3", "4", "5"];
+    let operators = ["In", "In", "NotIn", "Exists", "DoesNotExist"];
     let mut view = view(&[pod("p", "a")]);
-    for ((key, object), is_deleted, expected) in [
-        (service.clone(), false, 1),
-        (budget("b", &app("a")), false, 1),
-        (service, true, 1),
-        (budget("b", &app("a")), false, 1),
-        (pod("q", "a"), false, 2),
-        (budget("b", &app("other")), false, 0),
-        (pod("p", "a"), true, 0),
-        (budget("b", &app("a")), false, 1),
-        (budget("b", &app("a")), true, 0),
-    ] {
-        view.apply(&event(&format!("/registry/{key}"), object.to_string(), view.revision() + 1, is_deleted));
-        assert_eq!(view.count(&Index::PodsOfLabel(Key::new("n", "app=a"))), expected, "{object}");
+    for _ in 0..3000 {
+        let name = draw(8).to_string();
+        let mut labels = json!({});
+        let mut expressions = Vec::new();
+        for _ in 0..draw(3) {
+            labels[keys[draw(3)]] = values[draw(3)].into();
+        }
+        for _ in 0..draw(3) {
+            let (key, operator, listed) = (keys[draw(3)], operators[draw(5)], values[draw(6)..].to_vec());
+            expressions.push(json!({"key": key, "operator": operator, "values": listed}));
+        }
+        let (key, object) = match draw(3) {
+            0 => budget(&name, &json!({"matchLabels": labels, "matchExpressions": expressions})),
+            1 => stored("core/pods", &name, json!({"metadata": {"labels": labels}})),
+            _ => stored(
+                "core/pods",
+                &name,
+                json!({"metadata": {"labels": labels, "ownerReferences": owner("Job", "j")}}),
+            ),
+        };
+        view.apply(&event(&format!("/registry/{key}"), object.to_string(), view.revision() + 1, draw(4) == 0));
+
+        let budgets: Vec<&Key> = view.list(&POD_DISRUPTION_BUDGET, "n").map(|(key, _)| key).collect();
+        for key in budgets {
+            let selector = view.selector(&POD_DISRUPTION_BUDGET, key).unwrap();
+            let mut scanned = Vec::new();
+            for pod in view.pods.in_namespace("n") {
+                let is_selected = selector.matches(|label| pod.meta.labels.get(label));
+                assert_eq!(view.selecting(&POD_DISRUPTION_BUDGET, &pod.meta).contains(key), is_selected, "{selector}");
+                scanned.extend(is_selected.then_some(&**pod));
+            }
+            assert_eq!(view.pods.matching("n", &selector), scanned, "{selector}");
+            scanned.retain(|pod| pod.meta.controller().is_none());
+            assert_eq!(view.pods.orphans("n", &selector).count(), scanned.len(), "{selector}");
+        }
     }
 }
 

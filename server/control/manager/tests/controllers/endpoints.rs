@@ -98,6 +98,27 @@ fn change_of_one_pod_rewrites_one_slice() {
 }
 
 #[test]
+fn a_full_slice_follows_pod_node_service_and_its_own_changes() {
+    let cluster = cluster_with_pods(&["a"; 100]);
+    cluster.create("services/web", service());
+    let count = |pointer: &str, value: Value| each(&cluster, pointer).iter().filter(|one| **one == value).count();
+    cluster.set_status("pods/web-7", json!({"conditions": [{"type": "Ready", "status": "False"}]}));
+    assert_eq!(count("/conditions/ready", json!(true)), 99);
+    cluster.patch("nodes/a", json!({"metadata": {"labels": {"topology.kubernetes.io/zone": "north"}}}));
+    assert_eq!(count("/zone", json!("north")), 100);
+    cluster.patch("services/web", json!({"spec": {"ports": [{"port": 81}]}}));
+    assert_eq!(cluster.list("endpointslices")[0]["ports"][0]["port"], 81);
+
+    let slice = format!("endpointslices/{}", cluster.names("endpointslices")[0]);
+    cluster.patch(&slice, json!({"endpoints": []}));
+    assert_eq!(count("/zone", json!("north")), 100);
+    cluster.delete(&slice);
+    // This wakes the Service, and changes no slice.
+    cluster.delete("endpoints/web");
+    assert_eq!((cluster.list("endpointslices").len(), count("/zone", json!("north"))), (1, 100));
+}
+
+#[test]
 fn hints_follow_traffic_distribution_or_topology_mode() {
     const ZONES: &str = "/hints/forZones/0/name";
     let cluster = cluster_with_pods(&["a", "a", "a", "b"]);

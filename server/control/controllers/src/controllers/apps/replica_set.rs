@@ -1,7 +1,6 @@
 //! ReplicaSets: so many pods of a template.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use api_json::Value;
 use api_kinds::Kind;
@@ -14,7 +13,7 @@ use planted_bugs::planted;
 use super::counts::unless_zero;
 use crate::controllers::ownership::{managed_by, own, pod_from_template, report_refusal};
 use crate::intent::{CREATED_NAME, status_patch};
-use crate::objects::{Meta, Phase, Pod, ReplicaSet};
+use crate::objects::{Phase, Pod, ReplicaSet};
 use crate::size::{burst, bytes_of};
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
@@ -24,15 +23,11 @@ pub(crate) static CONTROLLER: Controller = Controller::new("replicaset-controlle
 const BURST: usize = 500;
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
-    wakes_of(change, &REPLICA_SET, |meta| {
-        let selecting = |set: &&Arc<ReplicaSet>| set.selector.matches(|label| meta.labels.get(label));
-        let sets = view.replica_sets_in(&meta.namespace).filter(selecting);
-        sets.map(|set| Key::new(&set.meta.namespace, &set.meta.name)).collect()
-    })
+    wakes_of(view, change, &REPLICA_SET)
 }
 
-/// The sets of a kind that a change concerns; `selecting` names those that may adopt a pod without a controller.
-pub(crate) fn wakes_of(change: &Change, kind: &'static Kind, selecting: impl Fn(&Meta) -> Vec<Key>) -> Vec<Key> {
+/// The sets of a kind that a change concerns.
+pub(crate) fn wakes_of(view: &View, change: &Change, kind: &'static Kind) -> Vec<Key> {
     if change.is(kind) {
         return vec![change.key.clone()];
     }
@@ -45,7 +40,7 @@ pub(crate) fn wakes_of(change: &Change, kind: &'static Kind, selecting: impl Fn(
             Some(owner) if owner.kind == kind.kind => keys.push(Key::new(&meta.namespace, &owner.name)),
             Some(_) => {}
             // A pod without a controller may be adopted.
-            None => keys.extend(selecting(meta)),
+            None => keys.extend(view.selecting(kind, meta)),
         }
     }
     keys.dedup();

@@ -11,11 +11,7 @@ pub(crate) static CONTROLLER: Controller =
     Controller::new("replication-controller", wakes, reconcile).of(&REPLICATION_CONTROLLER);
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
-    replica_set::wakes_of(change, &REPLICATION_CONTROLLER, |meta| {
-        let keys = view.list(&REPLICATION_CONTROLLER, &meta.namespace).map(|(key, _)| key.clone());
-        let sets = keys.filter_map(|key| Some((read(view, &key)?, key)));
-        sets.filter(|(set, _)| set.selector.matches(|label| meta.labels.get(label))).map(|(_, key)| key).collect()
-    })
+    replica_set::wakes_of(view, change, &REPLICATION_CONTROLLER)
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {

@@ -11,6 +11,8 @@ mod pods;
 mod proposal;
 mod status;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use api_kinds::autoscaling::HORIZONTAL_POD_AUTOSCALER;
 use api_kinds::selector::Selector;
 use api_types::autoscaling::{HorizontalPodAutoscaler, MetricStatus};
@@ -22,7 +24,8 @@ use self::proposal::{Proposal, Workload};
 use self::status::{ABLE_TO_SCALE, SCALED_TO_ZERO, SCALING_ACTIVE, SCALING_LIMITED, Status};
 use super::scale::{Scale, resource_name};
 use crate::objects::{Object, Pod};
-use crate::{Controller, Intent, Key, Now, Plan, Target, View};
+use crate::view::SCALABLE;
+use crate::{Controller, Index, Intent, Key, Now, Plan, Target, View};
 
 type Autoscaler<'a> = Object<'a, HorizontalPodAutoscaler>;
 
@@ -179,14 +182,12 @@ fn selected_pods<'a>(
     status: &mut Status<'_>,
 ) -> Option<Vec<&'a Pod>> {
     let namespace = &autoscaler.meta.namespace;
-    let selects = |selector: &Selector, pod: &Pod| selector.matches(|label| pod.meta.labels.get(label));
     let (reason, message) = match Selector::parse(&scale.selector) {
         Ok(selector) if selector.is_empty() => {
             ("InvalidSelector", "the HPA target's scale is missing a selector".to_owned())
         }
         Ok(selector) => {
-            let pods: Vec<&Pod> =
-                view.pods.in_namespace(namespace).map(|pod| &**pod).filter(|pod| selects(&selector, pod)).collect();
+            let pods = view.pods.matching(namespace, &selector);
             let Some(rival) = rival(view, autoscaler, &pods) else { return Some(pods) };
             let both = format!("[{namespace}/{} {namespace}/{}]", autoscaler.meta.name, rival.name);
             (
@@ -207,21 +208,17 @@ fn selected_pods<'a>(
 
 /// Another autoscaler whose workload selects one of these pods.
 fn rival<'a>(view: &'a View, autoscaler: Autoscaler<'_>, pods: &[&Pod]) -> Option<&'a Key> {
-    let overlaps = |selector: &Selector| {
-        !selector.is_empty() && pods.iter().any(|pod| selector.matches(|label| pod.meta.labels.get(label)))
-    };
-    let mut others = view
-        .all::<HorizontalPodAutoscaler>(&autoscaler.meta.namespace)
-        .filter(|(key, _)| key.name != autoscaler.meta.name);
-    others.find_map(|(key, other)| {
-        let reference = other.spec().scale_target_ref();
-        // Nearly all targets are Deployments, whose selector the view has parsed.
-        let is_rival = if reference.kind() == "Deployment" && reference.api_version() == "apps/v1" {
-            overlaps(&view.deployments.get(&Key::new(&key.namespace, reference.name()))?.selector)
-        } else {
-            overlaps(&Selector::parse(&target(view, view.find(key)?).ok()?.selector).ok()?)
-        };
-        is_rival.then_some(key)
+    let distinct: BTreeMap<_, _> = pods.iter().map(|pod| (&pod.meta.labels, &pod.meta)).collect();
+    let workloads = distinct.values().flat_map(|pod| SCALABLE.map(|kind| view.selecting(kind, pod))).flatten();
+    let custom = Index::AutoscalersOfCustomKinds(autoscaler.meta.namespace.clone());
+    let indexes: BTreeSet<_> = workloads.map(Index::AutoscalersOfWorkload).chain([custom]).collect();
+
+    let mut others =
+        indexes.into_iter().flat_map(|index| view.keys(index)).filter(|key| key.name != autoscaler.meta.name);
+    others.find_map(|key| {
+        let selector = Selector::parse(&target(view, view.find(key)?).ok()?.selector).ok()?;
+        let overlaps = distinct.keys().any(|labels| selector.matches(|label| labels.get(label)));
+        (overlaps && !selector.is_empty()).then_some(key)
     })
 }
 

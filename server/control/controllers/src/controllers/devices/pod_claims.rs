@@ -24,24 +24,15 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         return view.keys(Index::PodsOfResourceClaim(change.key.clone())).cloned().collect();
     }
     if change.is(&RESOURCE_CLAIM_TEMPLATE) {
-        return view
-            .pods
-            .in_namespace(&change.key.namespace)
-            .filter(|pod| lacks_claims(pod))
-            .map(|pod| pod.meta.key())
-            .collect();
+        return view.keys(Index::PodsLackingClaims(change.key.namespace.clone())).cloned().collect();
     }
-    let pods = change.both_pods().filter(|pod| lacks_claims(pod) || pod.resource_claims().next().is_some());
+    let pods = change.both_pods().filter(|pod| pod.lacks_claims() || pod.resource_claims().next().is_some());
     pods.map(|pod| pod.meta.key()).collect()
-}
-
-fn lacks_claims(pod: &Pod) -> bool {
-    pod.claims.as_ref().is_some_and(|claims| !claims.pending_templates.is_empty())
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     match view.pods.get(key).filter(|pod| pod.active()) {
-        Some(pod) if lacks_claims(pod) => generate(view, pod, now),
+        Some(pod) if pod.lacks_claims() => generate(view, pod, now),
         Some(pod) if !pod.node.is_empty() => {
             Plan::of(pod.resource_claims().filter_map(|claim| reserve(view.find::<ResourceClaim>(&claim)?, pod)))
         }

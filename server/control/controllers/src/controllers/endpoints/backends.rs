@@ -12,7 +12,15 @@ use crate::{Key, View};
 /// The backends of one address family.
 pub(super) struct Family<'a> {
     pub(super) address_type: AddressType,
+    /// Sorted by the names of their pods.
     pub(super) backends: Vec<Backend<'a>>,
+}
+
+impl<'a> Family<'a> {
+    /// The backend of the pod with a name.
+    pub(super) fn find(&self, pod: &str) -> Option<&Backend<'a>> {
+        self.backends.get(self.backends.binary_search_by(|one| one.pod.meta.name.as_str().cmp(pod)).ok()?)
+    }
 }
 
 /// One address of a pod.
@@ -55,7 +63,7 @@ impl Backend<'_> {
     }
 }
 
-/// The backends for each of the Service's families, the primary one first.
+/// The backends for each of the Service's families, the primary one first. `pods` are sorted by name.
 pub(super) fn by_family<'a>(view: &'a View, service: Object<'a, Service>, pods: &[&'a Pod]) -> Vec<Family<'a>> {
     let publishes_all = service.spec().publish_not_ready_addresses() == Some(true);
     let backend = |pod: &'a Pod, address_type: AddressType| {

@@ -9,8 +9,9 @@ use api_types::ConditionStatus;
 use api_types::core::{Node, Service};
 
 use super::backends::{Backend, Family};
+use crate::objects::service::is_topology_aware;
 use crate::objects::{NodeExt, Object, node};
-use crate::{Index, Intent, View};
+use crate::{Intent, View};
 
 /// The load of an endpoint, relative to an even share, above which no hints are given. As in Kubernetes.
 const OVERLOAD_MAX: f64 = 1.2;
@@ -18,8 +19,7 @@ const OVERLOAD_MAX: f64 = 1.2;
 /// Sets the hints of a family's backends. In the mode Auto, returns the event that says whether there are any.
 pub(super) fn assign<'a>(view: &'a View, service: Object<'_, Service>, family: &mut Family<'a>) -> Option<Intent> {
     let mut ready: Vec<&mut Backend<'a>> = family.backends.iter_mut().filter(|backend| backend.is_ready).collect();
-    let key = service.meta.key();
-    if view.keys(Index::TopologyAwareServices).any(|aware| *aware == key) {
+    if is_topology_aware(&service) {
         let message = |what: &str| format!("{what}, addressType: {}", family.address_type);
         return Some(match balance(view, &mut ready) {
             Ok(()) => service.normal("TopologyAwareHintsEnabled", message("Topology Aware Hints has been enabled")),

@@ -1,6 +1,7 @@
 //! The controllers that publish the addresses behind Services.
 
 mod backends;
+mod full_slices;
 mod hints;
 pub(super) mod mirroring;
 pub(super) mod service;

@@ -7,9 +7,10 @@ use api_kinds::core::service::SERVICE;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
 use api_types::core::{Node, Service, ServiceType};
 
+use super::full_slices::FullSlices;
 use super::{backends, hints, slices, subsets};
 use crate::objects::service::SERVICE_NAME;
-use crate::objects::{NodeExt, Pod, label_key, node};
+use crate::objects::{NodeExt, Pod, node};
 use crate::{Change, Controller, Index, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("endpointslice-controller", wakes, reconcile).of(&SERVICE);
@@ -39,7 +40,7 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     }
     let has_address = |pod: &&Pod| !pod.ip.is_empty();
     let addressed = change.both_pods().filter(has_address);
-    let mut keys: Vec<Key> = addressed.flat_map(|pod| services_of(view, pod)).collect();
+    let mut keys: Vec<Key> = addressed.flat_map(|pod| view.selecting(&SERVICE, &pod.meta)).collect();
     // An endpoint does not state its pod's revision.
     if !keys.is_empty() && change.leaves_pod_equal() {
         return Vec::new();
@@ -53,25 +54,10 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
                 .on_node(&change.key.name)
                 .map(|pod| &**pod)
                 .filter(has_address)
-                .flat_map(|pod| services_of(view, pod)),
+                .flat_map(|pod| view.selecting(&SERVICE, &pod.meta)),
         );
     }
     keys
-}
-
-/// The Services that select a pod.
-fn services_of(view: &View, pod: &Pod) -> impl Iterator<Item = Key> {
-    let candidates =
-        label_key::all_of(&pod.meta).flat_map(|label| view.find_by::<Service>(Index::ServicesOfLabel(label)));
-    candidates.filter(|service| selects(&selector(service), pod)).map(|service| service.meta.key())
-}
-
-fn selector(service: &Service) -> Vec<(&str, &str)> {
-    service.spec().selector().iter().collect()
-}
-
-fn selects(selector: &[(&str, &str)], pod: &Pod) -> bool {
-    selector.iter().all(|(name, value)| pod.meta.labels.get(name) == Some(value))
 }
 
 /// What a controller writes for a Service.
@@ -98,15 +84,12 @@ fn plan_output(view: &View, key: &Key, now: &Now, output: Output) -> Plan {
     let Some(service) = view.find::<Service>(key) else {
         return if output == Output::Slices { Plan::default() } else { subsets::delete_stale(view, key, now) };
     };
-    let label = match label_key::of_service(&key.namespace, &service) {
-        Some(label) if service.spec().type_() != Some(ServiceType::ExternalName) => label,
+    let selector = match view.selector(&SERVICE, key) {
+        Some(selector) if service.spec().type_() != Some(ServiceType::ExternalName) => selector,
         _ => return subsets::remember_manual(view, key),
     };
-    let selector = selector(&service);
-    let pods = view
-        .pods_by(Index::PodsOfLabel(label))
-        .filter(|pod| !pod.ip.is_empty() && !pod.finished() && selects(&selector, pod));
-    let pods: Vec<&Pod> = pods.map(|pod| &**pod).collect();
+    let mut pods = view.pods.matching(&key.namespace, &selector);
+    pods.retain(|pod| !pod.ip.is_empty() && !pod.finished());
     if has_too_many_ports(&service, &pods) {
         let message = format!("The slices of the Service would have more than {SLICE_PORTS_MAX} ports in all");
         return Plan::report_once(now, [service.warning("FailedToUpdateEndpointSlices", message)]);
@@ -124,7 +107,11 @@ fn plan_output(view: &View, key: &Key, now: &Now, output: Output) -> Plan {
             format!("Error updating Endpoint Slices for Service {}/{}: {}", key.namespace, key.name, refusal.message);
         plan.push(service.warning("FailedToUpdateEndpointSlices", message));
     }
-    slices::reconcile(view, service, &families, &mut plan);
+    let mut full = FullSlices::take_unchanged(view, service.meta, &mut families, now);
+    slices::reconcile(view, service, &families, &mut full, &mut plan);
+    if !full.is_empty() {
+        plan.remember(full);
+    }
     // The garbage collector would delete a new slice of a Service that is deleted in the foreground.
     plan.drop_creations(|_| service.meta.deleting);
     plan.desired_count = i64::try_from(pods.len()).unwrap_or(i64::MAX);

@@ -9,6 +9,7 @@ use api_types::discovery::{AddressType, Endpoint, EndpointPort, EndpointSlice};
 use api_types::{fill, typed};
 
 use super::backends::{self, Backend, Family};
+use super::full_slices::FullSlices;
 use super::unordered::same_ports;
 use crate::controllers::ownership::managed_by;
 use crate::intent::difference;
@@ -30,16 +31,23 @@ struct Slice<'a> {
     endpoints: Vec<Endpoint>,
 }
 
-/// Plans the writes of a Service's slices.
-pub(super) fn reconcile(view: &View, service: Object<'_, Service>, families: &[Family<'_>], plan: &mut Plan) {
-    let stored =
-        view.parse_dependents(&service.meta.uid, |meta| meta.labels.get(MANAGED_BY) == Some(MANAGER) && !meta.deleting);
+/// Plans the writes of a Service's slices, other than those in `full`. Adds the full ones that need no write to it.
+pub(super) fn reconcile(
+    view: &View,
+    service: Object<'_, Service>,
+    families: &[Family<'_>],
+    full: &mut FullSlices,
+    plan: &mut Plan,
+) {
+    let stored = view.parse_dependents(&service.meta.uid, |meta| {
+        meta.labels.get(MANAGED_BY) == Some(MANAGER) && !meta.deleting && !full.contains(meta)
+    });
     let mut spare: Vec<Object<'_, EndpointSlice>> = stored.iter().map(Parsed::object).collect();
     for family in families {
         let groups = backends::by_ports(service, &family.backends).into_iter();
         let mut slices: Vec<_> =
             groups.flat_map(|(ports, group)| pack(family.address_type, &ports, &group, &mut spare)).collect();
-        if slices.is_empty() {
+        if slices.is_empty() && !full.has_family(family.address_type) {
             // A placeholder tells a Service without pods from one that was not reconciled yet.
             slices.push(Slice::default());
         }
@@ -47,11 +55,17 @@ pub(super) fn reconcile(view: &View, service: Object<'_, Service>, families: &[F
             // One update is cheaper than a deletion and a creation. The family of a slice is immutable.
             let reusable = spare.iter().position(|stored| stored.address_type() == Some(family.address_type));
             slice.stored = slice.stored.or_else(|| reusable.map(|at| spare.remove(at)));
-            plan.intents.extend(write(service, family.address_type, slice));
+            match (slice.stored, write(service, family.address_type, slice)) {
+                (Some(stored), None) if stored.endpoints().len() >= PER_SLICE => {
+                    let held = stored.body.endpoints().iter().filter_map(|held| family.find(held.target_ref().name()));
+                    full.insert(stored.meta, family.address_type, &held.collect::<Vec<_>>());
+                }
+                (_, intent) => plan.intents.extend(intent),
+            }
         }
     }
     plan.intents.extend(spare.iter().map(|slice| Intent::delete(slice.kind, slice.meta)));
-    if !stored.is_empty() {
+    if !stored.is_empty() || !full.is_empty() {
         plan.intents.extend(delete_orphans(view, service.meta, MANAGER));
     }
 }

@@ -43,7 +43,7 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     };
     let mut keys: Vec<Key> = if change.is(&REPLICA_SET) {
         let orphan = change.new.iter().filter(|meta| meta.controller().is_none());
-        let adopters = orphan.flat_map(|meta| selecting(view, meta));
+        let adopters = orphan.flat_map(|meta| view.selecting(&DEPLOYMENT, meta));
         change.both().filter_map(|meta| owner_of(meta, "Deployment")).chain(adopters).collect()
     } else if change.is(&api_kinds::pod::POD) {
         // The bounds are kept over what the pods are, so their every change counts.
@@ -54,13 +54,6 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     };
     keys.dedup();
     keys
-}
-
-/// The Deployments whose selector matches a ReplicaSet.
-fn selecting(view: &View, set: &Meta) -> impl Iterator<Item = Key> {
-    let all =
-        view.deployments.range(Key::new(&set.namespace, "")..).take_while(|(key, _)| key.namespace == set.namespace);
-    all.filter(|(_, deployment)| deployment.selector.matches(|label| set.labels.get(label))).map(|(key, _)| key.clone())
 }
 
 /// Pods that a ReplicaSet is about to create count against the bounds before anybody sees them.

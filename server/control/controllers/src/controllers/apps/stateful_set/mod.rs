@@ -36,12 +36,14 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     let is_pod = change.is(&POD);
     if change.new.is_none() && (is_pod || change.is(&PERSISTENT_VOLUME_CLAIM)) {
         let name = &change.key.name;
-        let sets = view
-            .list(&STATEFUL_SET, &change.key.namespace)
-            .filter_map(|(key, _)| Some((key, Set::of(view.find(key)?))));
-        let waiting =
-            sets.filter(|(_, set)| if is_pod { set.ordinal(name).is_some() } else { claims::is_of(set, name) });
-        keys.extend(waiting.map(|(key, _)| key.clone()));
+        // A pod is named SET-ORDINAL, and a claim TEMPLATE-SET-ORDINAL.
+        let stem = name.rsplit_once('-').map(|(stem, _)| stem);
+        for set_name in std::iter::successors(stem, |rest| Some(rest.split_once('-')?.1)) {
+            let key = Key::new(&change.key.namespace, set_name);
+            let Some(set) = view.find(&key).map(Set::of) else { continue };
+            let may_wait = if is_pod { set.ordinal(name).is_some() } else { claims::is_of(&set, name) };
+            keys.extend(may_wait.then_some(key));
+        }
     }
     keys
 }

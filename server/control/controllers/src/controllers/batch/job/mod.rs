@@ -27,7 +27,7 @@ pub(crate) use orphan_pods::CONTROLLER as ORPHAN_PODS;
 
 use crate::controllers::apps::replica_set::wakes_of;
 use crate::controllers::ownership::{managed_by, report_refusal};
-use crate::objects::{JOB_TRACKING, Meta, Pod};
+use crate::objects::{JOB_TRACKING, Pod};
 use crate::{Change, Controller, Key, Now, Plan, View};
 use backoff::Backoff;
 use finalizer::{patch_metadata, without_tracking};
@@ -40,16 +40,7 @@ pub(crate) static CONTROLLER: Controller =
     Controller::new("job-controller", wakes, reconcile).of(&JOB).keeping_timers();
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
-    wakes_of(change, &JOB, |meta| adopters(view, meta))
-}
-
-/// The Jobs that may adopt a pod: the one that its labels name, and those with selectors written by users.
-fn adopters(view: &View, meta: &Meta) -> Vec<Key> {
-    let names = ["batch.kubernetes.io/job-name", "job-name"];
-    let named = names.iter().find_map(|label| meta.labels.get(label)).map(|name| Key::new(&meta.namespace, name));
-    let jobs = view.all::<batch::Job>(&meta.namespace);
-    let manual = jobs.filter(|(_, job)| job.spec().manual_selector() == Some(true)).map(|(key, _)| key.clone());
-    manual.chain(named).collect()
+    wakes_of(view, change, &JOB)
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
