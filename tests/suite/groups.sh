@@ -9,11 +9,10 @@
 #   nightly  ./x nightly durations
 set -euo pipefail
 shopt -s extglob
-second_tier=" $(grep -v '^#' "$(dirname "$0")/second-tier-crates.txt" | tr '\n' ' ')"
+excluded=" $(grep -v '^#' "$(dirname "$0")/second-tier-crates.txt" | tr '\n' ' ')"
 
 # Sets `group` for PACKAGE/PROGRAM/TEST. The first match counts.
 find_group() {
-  if [[ $second_tier = *" ${1%%/*} "* ]]; then group=second; return; fi
   case $1 in
     # They need root or Python.
     raft-node/*_a_disk_that_is_really_full | server-kubelet/*::a_busy_mount_* | server-network/*/kernel::tests::* | \
@@ -30,10 +29,10 @@ find_group() {
     raft-admission/model_check/* | raft-node/clusters/* | raft-backup/format/* | raft-log/storage/damage::* | server-rule-planner/*)
       group=first ;;
 
-    # They count seeds, not seconds.
-    tests-sim/@(model|planted)/*) group=idle ;;
+    # They count seeds or instructions, not seconds.
+    tests-sim/@(model|planted)/* | tests-sweep/sample/unrelated_*) group=idle ;;
     @(tests-e2e|tests-sim)/*) group=second ;;
-    *) group=quick ;;
+    *) if [[ $excluded = *" ${1%%/*} "* ]]; then group=second; else group=quick; fi ;;
   esac
 }
 
