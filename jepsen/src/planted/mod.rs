@@ -55,6 +55,8 @@ static SCENARIOS: &[Scenario] = &[
     Scenario { bug: Bug::HistoryMissesWrite, workloads: &["history"], nemeses: &[], length: SHORT },
     Scenario { bug: Bug::HistoryKeepsNewVersion, workloads: &["history"], nemeses: &[], length: SHORT },
     Scenario { bug: Bug::UndoForgetsDependents, workloads: &["undo"], nemeses: &[], length: SHORT },
+    Scenario { bug: Bug::RestoreHidesGap, workloads: &["restore"], nemeses: &[], length: SHORT },
+    Scenario { bug: Bug::RestoreOvershoots, workloads: &["restore"], nemeses: &[], length: LONG },
 ];
 
 /// Creates a site for a number of masters and a seed.

@@ -109,7 +109,8 @@ mod tests {
                 || finders.real
                 || finders.script.is_some()
                 || finders.managers.is_some()
-                || finders.jepsen;
+                || finders.jepsen
+                || finders.crate_test;
             assert!(is_found, "no test looks for {}", bug.name());
         }
         let of_sim = ALL.iter().filter(|bug| bug.finders().model || bug.finders().managers.is_some()).count();

@@ -13,14 +13,18 @@ pub struct Finders {
     pub managers: Option<&'static str>,
     /// The black-box test, `jepsen`.
     pub jepsen: bool,
+    /// A crate's own test, which `README.md` names.
+    pub crate_test: bool,
 }
 
-const NONE: Finders = Finders { model: false, real: false, script: None, managers: None, jepsen: false };
+const NONE: Finders =
+    Finders { model: false, real: false, script: None, managers: None, jepsen: false, crate_test: false };
 const MODEL: Finders = Finders { model: true, ..NONE };
 const REAL: Finders = Finders { real: true, ..NONE };
 const SIM: Finders = Finders { model: true, real: true, ..NONE };
 const INSTALL: Finders = Finders { script: Some("kill-in-install"), ..NONE };
 const LATE_ANSWERS: Finders = Finders { script: Some("late-answers"), ..NONE };
+const OUTAGES: Finders = Finders { script: Some("failover"), ..NONE };
 const DEPLOYMENTS: Finders = Finders { managers: Some("deployments"), ..NONE };
 const STATEFUL_SETS: Finders = Finders { managers: Some("stateful_sets"), ..NONE };
 const FAILOVER: Finders = Finders { managers: Some("failover"), ..NONE };
@@ -29,6 +33,8 @@ const EVICTIONS: Finders = Finders { managers: Some("evictions"), ..NONE };
 const QUOTAS: Finders = Finders { managers: Some("quotas"), ..NONE };
 const RIGHTS: Finders = Finders { managers: Some("rights"), ..NONE };
 const JEPSEN: Finders = Finders { jepsen: true, ..NONE };
+const CRATE_TEST: Finders = Finders { crate_test: true, ..NONE };
+const RESTORES: Finders = Finders { jepsen: true, ..CRATE_TEST };
 const HISTORY: Finders = Finders { jepsen: true, ..MODEL };
 const UNDO: Finders = Finders { managers: Some("undo"), ..JEPSEN };
 const ALL_STORES: Finders = Finders { jepsen: true, ..SIM };
@@ -114,4 +120,11 @@ bugs! {
     JobPodUncounted, JOBS, "a Job's pod loses its finalizer before it is counted, now and then";
     EvictionNotCharged, EVICTIONS, "an eviction checks its budget and takes nothing from it";
     QuotaChargedBlindly, QUOTAS, "a charge is added whether or not its quota still has room";
+    SilentPeerAwaited, OUTAGES, "a starting member waits without a limit for a peer that is off";
+    OutageCountsAgainstNodes, CRATE_TEST, "a node's grace period runs on while the masters have no quorum";
+    BusyConnectionEvicted, CRATE_TEST, "a connection that is in use is closed with leaked ones";
+    RestoreHidesGap, RESTORES, "a restore gives the nearest earlier state where it must refuse";
+    RestoreOvershoots, RESTORES, "a restore to a time includes the later changes of its segment";
+    DamagedBackupTrusted, CRATE_TEST, "pruning takes the newest backup for sound, although its check has failed";
+    NewestBackupsPruned, CRATE_TEST, "pruning without a new backup keeps the oldest ones";
 }

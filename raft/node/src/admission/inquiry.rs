@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use planted_bugs::planted;
 use raft_admission::{Admission, Decision, Disk, Log, Reply, Stage, Wait};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::{Code, Status};
@@ -140,6 +141,7 @@ impl Inquiry {
             self.ask(peers, log, address);
         }
         let limit = match self.admission.stage() {
+            Stage::Checking if planted!(SilentPeerAwaited) => Duration::MAX,
             Stage::Checking => peers.timeouts.witnesses(),
             _ => self.config.timing.founding_delay,
         };

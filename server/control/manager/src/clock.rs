@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use planted_bugs::planted;
 use raft_state::store::StoreStatus;
 use server_controllers::Moment;
 use tokio::sync::watch;
@@ -37,7 +38,7 @@ impl Clock {
 
     /// Pauses and resumes the steady clock with the member's quorum.
     pub(super) async fn follow(&self, mut status: watch::Receiver<StoreStatus>) -> Infallible {
-        while status.wait_for(|status| !has_quorum(status)).await.is_ok() {
+        while !planted!(OutageCountsAgainstNodes) && status.wait_for(|status| !has_quorum(status)).await.is_ok() {
             let paused_at = *self.steady.lock().paused_at.insert(self.runtime.now());
             if status.wait_for(has_quorum).await.is_err() {
                 break;

@@ -1,6 +1,7 @@
 //! The pruning of scheduled backups. Only backups from before a verified one may go.
 
 use anyhow::Result;
+use planted_bugs::planted;
 
 use crate::catalog::listing::Label;
 use crate::check;
@@ -19,8 +20,12 @@ pub(crate) async fn verify_and_prune(context: &BackupContext, timeline: &str, ne
         match check::check(&plan.target, &newest.name, newest.revision).await {
             Ok(_) => break,
             Err(error) if TargetErrorKind::of(&error) == TargetErrorKind::Unavailable => return Err(error),
+            Err(_) if planted!(DamagedBackupTrusted) => break,
             Err(_) => all.pop(),
         };
+    }
+    if planted!(NewestBackupsPruned) {
+        all.reverse();
     }
     prune(context, timeline, &mut all, needed_bytes).await;
     context.status.set_stored(&all);

@@ -1,5 +1,6 @@
 //! The goal of a restore: the timeline and the revision that a restore point means.
 
+use planted_bugs::planted;
 use raft_backup::Segment;
 use raft_state::Revision;
 
@@ -47,6 +48,7 @@ async fn revision_at(
     while let Some(span) = timeline.span_at(time_us) {
         let stored = span.segment.clone();
         match downloader.read(&segment_path(&timeline.name, &stored), Segment::read).await? {
+            Some(_) if planted!(RestoreOvershoots) => return Ok(Some(stored.revision)),
             Some(segment) => return Ok(Some(segment.revision_at(time_us).max(span.first_revision))),
             None => timeline.segments.retain(|other| *other != stored),
         }
@@ -73,7 +75,7 @@ fn nearest(timelines: &[Timeline], selection: &Selection<'_>, causes: &[String])
     ends.sort_by_key(|(end, _)| (distance(end), *end));
     let (earlier, later) = ends.split_at(ends.partition_point(|(end, _)| distance(end) <= 0));
     match earlier.last() {
-        Some(&(end, timeline)) if selection.accepts_nearest => {
+        Some(&(end, timeline)) if selection.accepts_nearest || planted!(RestoreHidesGap) => {
             let begun: Vec<Timeline> = timelines.iter().filter(|it| distance(&it.first()) <= 0).cloned().collect();
             check_succession(&begun)?;
             Ok(Goal { timeline, revision: end.revision, is_nearest: true })
