@@ -375,7 +375,7 @@ impl State {
             // Indexes and views keep the key of the first version.
             entry.key = previous.key.clone();
         }
-        let entry = self.siblings.share(entry);
+        let entry = self.siblings.share_and_weigh(entry);
         self.live.put(entry.clone());
         change.events.push(Event { revision: at.revision, entry, previous, deleted: false });
         change.records.push((at, record));

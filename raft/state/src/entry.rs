@@ -1,6 +1,8 @@
 //! Entries: one version of a key in memory, shared by all readers and watchers.
 
 pub(crate) mod delta;
+pub mod derived_size;
+mod json_weight;
 pub(crate) mod managed_fields;
 mod siblings;
 
@@ -55,7 +57,9 @@ enum StoredValue {
 struct SharedValue {
     base: Arc<Entry>,
     delta: Box<[u8]>,
-    length: usize,
+    length: u32,
+    /// [`Entry::derived_bytes`], if it is known and fits. A wider number would cost 16 bytes for each object.
+    derived_bytes: Option<u16>,
 }
 
 /// The kind of a value's payload in the lowest bits, and above them the offset of the resource version in an object.
@@ -154,7 +158,7 @@ impl Entry {
         match &self.value {
             StoredValue::Whole(value) => Cow::Borrowed(value),
             StoredValue::Shared(shared) => {
-                let mut value = Vec::with_capacity(shared.length);
+                let mut value = Vec::with_capacity(shared.length as usize);
                 // Only damaged memory makes it fail, and the scrub finds that by the digest.
                 let _ = delta::apply(&shared.base.value(), &shared.delta, &mut value);
                 Cow::Owned(value)
@@ -166,8 +170,18 @@ impl Entry {
     pub fn value_len(&self) -> usize {
         match &self.value {
             StoredValue::Whole(value) => value.len(),
-            StoredValue::Shared(shared) => shared.length,
+            StoredValue::Shared(shared) => shared.length as usize,
         }
+    }
+
+    /// What its [derived data](derived_size) counts with the store.
+    pub(crate) fn derived_bytes(&self) -> u64 {
+        if let StoredValue::Shared(shared) = &self.value
+            && let Some(bytes) = shared.derived_bytes
+        {
+            return bytes.into();
+        }
+        if self.spliced().is_some() { derived_size::derived_bytes(&self.key, &self.value()) } else { 0 }
     }
 
     /// About its memory when it shares nothing.

@@ -1,7 +1,5 @@
 //! The Store trait: the replicated store as the layers above see it, without anything of Raft.
 
-pub mod derived_size;
-mod json_weight;
 pub mod memory_budget;
 
 use std::future::Future;
@@ -12,6 +10,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+pub use crate::entry::derived_size;
 use crate::object_history::HistoryTable;
 use crate::store::memory_budget::{Exemption, MemoryUsage};
 use crate::{Command, Epoch, Event, KeyRange, Outcome, Revision, Snapshot};
@@ -155,13 +154,18 @@ impl PastState {
 
 /// A watch: a position in the events of a prefix, without a buffer of its own.
 pub trait Cursor: Send {
-    /// Waits for events after the position and takes about `max` of them, in order. It also
-    /// returns, without events, when the store's revision has moved on without a change of this prefix. Dropping the future
-    /// loses no event.
+    /// Waits for events after the position and takes about `max` of them, in order. It returns without events when the
+    /// store's revision has moved on before the call; changes of other keys need not end the wait. Dropping the future loses no event.
     ///
     /// Only a revision with many or large changes is split, see [`EventBatch::partial_revision`]. Each write of an object has a
     /// revision of its own.
     fn next(&mut self, max: usize) -> BoxFuture<'_, Result<EventBatch, WatchError>>;
+
+    /// Makes a wait for events also end every few seconds while the store's revision moves on.
+    fn enable_progress(&mut self) {}
+
+    /// Leaves out the events up to a revision, and gives up the last batch's permit. Only the store's own cursors do so.
+    fn skip_to(&mut self, _revision: Revision) {}
 
     /// Makes the cursor wait for a permit before it reads events from disk. It keeps the permit until the next batch is requested.
     fn limit_disk_reads(&mut self, _limit: Arc<dyn DiskReadLimit>) {}

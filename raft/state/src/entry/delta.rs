@@ -102,7 +102,7 @@ fn replaced_length(a: &[u8], b: &[u8]) -> Option<usize> {
     })
 }
 
-fn common_prefix(a: &[u8], b: &[u8]) -> usize {
+pub(super) fn common_prefix(a: &[u8], b: &[u8]) -> usize {
     let chunks = a.as_chunks::<16>().0.iter().zip(b.as_chunks::<16>().0);
     let equal = 16 * chunks.take_while(|(a, b)| a == b).count();
     equal + a[equal..].iter().zip(&b[equal..]).take_while(|(a, b)| a == b).count()

@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::derived_size::BaseWeight;
 use super::{Entry, SharedValue, StoredValue, delta};
 
 /// So many bases are remembered: enough for the shapes of a thousand workloads that change at the same time.
@@ -21,26 +22,44 @@ const VALUE_BYTES_MAX: usize = 32 << 10;
 
 /// The latest base of each family and shape. Two that share a slot only share less.
 #[derive(Default)]
-pub struct Siblings(Vec<Weak<Entry>>);
+pub struct Siblings(Vec<Slot>);
+
+#[derive(Clone, Default)]
+struct Slot {
+    base: Weak<Entry>,
+    weight: BaseWeight,
+}
 
 impl Siblings {
     /// Makes a new entry a delta of a sibling, or else the base for the next ones.
-    pub fn share(&mut self, mut entry: Entry) -> Arc<Entry> {
+    pub fn share(&mut self, entry: Entry) -> Arc<Entry> {
+        self.insert(entry, false)
+    }
+
+    /// As [`Siblings::share`], and a delta keeps its [`Entry::derived_bytes`]. A load does without: most versions that it reads
+    /// may be replaced ones, which never count.
+    pub(crate) fn share_and_weigh(&mut self, entry: Entry) -> Arc<Entry> {
+        self.insert(entry, true)
+    }
+
+    fn insert(&mut self, mut entry: Entry, weighs: bool) -> Arc<Entry> {
         let length = entry.value_len();
         // A deleted Secret must not stay in memory as a base.
         let is_shareable = entry.spliced().is_some() && !entry.is_sealed() && length <= VALUE_BYTES_MAX;
         let Some(family) = is_shareable.then(|| family(&entry.key)).flatten() else { return Arc::new(entry) };
-        self.0.resize(SLOTS, Weak::new());
+        self.0.resize(SLOTS, Slot::default());
         let slot = &mut self.0[xxh3_64_with_seed(family, (length / SHAPE_BYTES) as u64) as usize % SLOTS];
         // An object's own earlier version would stay in memory for it alone.
-        let base = slot.upgrade().filter(|base| base.key != entry.key && self::family(&base.key) == Some(family));
+        let base = slot.base.upgrade().filter(|base| base.key != entry.key && self::family(&base.key) == Some(family));
         let shared = base.and_then(|base| {
             let delta = delta::encode(&base.value(), &entry.value())?.as_slice().into();
-            Some(SharedValue { base, delta, length })
+            let derived_bytes = weighs.then(|| slot.weight.sibling_bytes(&base.value(), &entry.key, &entry.value()));
+            let derived_bytes = derived_bytes.and_then(|bytes| bytes.try_into().ok());
+            Some(SharedValue { base, delta, length: length as u32, derived_bytes })
         });
         let Some(shared) = shared else {
             let entry = Arc::new(entry);
-            *slot = Arc::downgrade(&entry);
+            *slot = Slot { base: Arc::downgrade(&entry), weight: BaseWeight::default() };
             return entry;
         };
         entry.value = StoredValue::Shared(Box::new(shared));
@@ -89,6 +108,26 @@ mod tests {
                 "{what}"
             );
             assert!(entry.same_as(json.as_bytes()) && entry.proposed() == json.as_bytes(), "{what}");
+        }
+    }
+
+    #[test]
+    fn a_sibling_weighs_what_it_would_alone() {
+        let mut siblings = Siblings::default();
+        let mut entries = Vec::new();
+        for labels in [0, 10, 20, 500] {
+            let labels: String = (0..labels).map(|n| format!(r#""label{n}":"v","#)).collect();
+            for length in 0..1000 {
+                let key = format!("/registry/core/pods/a/web-{length}");
+                let json = format!(r#"{{"metadata":{{"labels":{{{labels}"app":"{}"}}}}}}"#, "x".repeat(length));
+                let entry = siblings.share_and_weigh(object(&key, &json, 2));
+                assert_eq!(entry.derived_bytes(), object(&key, &json, 2).derived_bytes(), "{json}");
+                entries.push(entry);
+            }
+        }
+        entries.retain(|entry| matches!(entry.value, StoredValue::Shared(_)));
+        for bytes in [0..1, 1..10, 1 << 16..u64::MAX] {
+            assert!(entries.iter().any(|entry| bytes.contains(&entry.derived_bytes())), "{bytes:?}");
         }
     }
 

@@ -67,8 +67,7 @@ pub fn default_budget(memory_bytes: u64) -> u64 {
 
 /// What an entry counts. Bytes shared with siblings count in full, which leaves room for the controllers' caches.
 pub fn entry_bytes(entry: &Entry) -> u64 {
-    let derived = if entry.spliced().is_some() { derived_bytes(&entry.key, &entry.value()) } else { 0 };
-    (entry.key.len() + entry.value_len()) as u64 + OVERHEAD_BYTES + derived
+    (entry.key.len() + entry.value_len()) as u64 + OVERHEAD_BYTES + entry.derived_bytes()
 }
 
 /// The growth of an object's derived data, as the bytes of JSON that usually cause as much. Without it, an update of the same

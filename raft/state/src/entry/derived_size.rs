@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
 
-use super::json_weight::Weight;
+use super::json_weight::{Weight, string_growth};
 
 /// A tree of JSON values: 48 bytes a field, and spare capacity.
 const DECODED: Weight = Weight::new(64, 1);
@@ -183,7 +183,6 @@ fn weight_of(group: &[u8], plural: &[u8]) -> Option<Weight> {
 /// for half of a pod's, which share memory with their siblings.
 pub fn derived_bytes(key: &[u8], json: &[u8]) -> u64 {
     static OWNED: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""ownerReferences""#));
-    static GENERATED: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""generateName""#));
     static FINALIZED: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""finalizers""#));
 
     let mut path = key.split(|byte| *byte == b'/').skip(2);
@@ -195,15 +194,44 @@ pub fn derived_bytes(key: &[u8], json: &[u8]) -> u64 {
         None => return 0,
     };
 
+    let bytes = weight.of(json);
     let stored_bytes = json.len() as u64;
     let free_bytes = match (group, plural) {
-        (b"core", b"pods") if GENERATED.find(json).is_some() => REPLICA_FREE_BYTES + stored_bytes / 2,
-        (b"core", b"pods") => POD_FREE_BYTES + stored_bytes / 2,
+        (b"core", b"pods") => return pod_excess(bytes, json),
         (b"core", b"configmaps" | b"secrets") => CONFIGURATION_FREE_BYTES + stored_bytes / 4,
         _ if is_default_object(group, plural, json) => DEFAULT_OBJECT_FREE_BYTES,
         _ => stored_bytes / 4,
     };
-    weight.of(json).saturating_sub(free_bytes)
+    bytes.saturating_sub(free_bytes)
+}
+
+/// The part of a pod's weighted size that is not free.
+fn pod_excess(bytes: u64, json: &[u8]) -> u64 {
+    static GENERATED: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""generateName""#));
+
+    let bytes = bytes.saturating_sub(json.len() as u64 / 2);
+    let is_large_replica = bytes > POD_FREE_BYTES && GENERATED.find(json).is_some();
+    bytes.saturating_sub(if is_large_replica { REPLICA_FREE_BYTES } else { POD_FREE_BYTES })
+}
+
+/// The weighted size of an object that its siblings are compared with, once that has been needed.
+#[derive(Clone, Default)]
+pub(super) struct BaseWeight(Option<u32>);
+
+impl BaseWeight {
+    /// [`derived_bytes`] of a sibling of `base`. The pods of one template differ only in names, ids and times. That bounds their
+    /// weight, and where even the bound is free, they need no scan.
+    pub(super) fn sibling_bytes(&mut self, base: &[u8], key: &[u8], json: &[u8]) -> u64 {
+        if key.starts_with(b"/registry/core/pods/")
+            && let Some(growth) = string_growth(base, json)
+        {
+            let base_bytes = *self.0.get_or_insert_with(|| POD.of(base).try_into().unwrap_or(u32::MAX));
+            if pod_excess(u64::from(base_bytes) + growth * const { POD.text_copies_max() }, json) == 0 {
+                return 0;
+            }
+        }
+        derived_bytes(key, json)
+    }
 }
 
 #[cfg(test)]
