@@ -231,7 +231,10 @@ impl Node {
 
     /// The role of this member in Raft, and the indexes of its log.
     pub fn raft_status(&self) -> RaftStatus {
-        RaftStatus::of(&self.context.raft.metrics().borrow_watched())
+        let status = RaftStatus::of(&self.context.raft.metrics().borrow_watched());
+        // openraft learns late of the end of an apply.
+        let applied_index = self.context.applied.borrow().index.min(status.committed_index);
+        RaftStatus { applied_index: applied_index.max(status.applied_index), ..status }
     }
 
     /// Whether this member has just heard a quorum, or a leader that has one. Its status shows a loss only after seconds.

@@ -92,7 +92,7 @@ impl StatusPublisher {
                 !was_ready && (in_touch || now.last_applied.is_none() || started.elapsed() < out_of_touch);
             applied.mark_unchanged();
             let is_changed = self.publish(&now, is_ready, is_catching_up);
-            let is_applied = now.last_applied.map(|id| id.index) >= now.last_log_index;
+            let is_applied = Some(applied.borrow().index) >= now.last_log_index;
             pause = if is_ready && is_applied && !is_changed { IDLE_PAUSE } else { BUSY_PAUSE };
         }
     }

@@ -40,8 +40,9 @@ use crate::threads::worker::Worker;
 use crate::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// Raft's thread looks for the end of an apply at the next commit, or after so long. Callers get their outcomes from the thread that
-/// applies, so a wake-up for each end would serve nobody.
-const LOOK_AFTER: Duration = Duration::from_millis(2);
+/// applies, so a wake-up for each end would serve nobody. It is longer than one client's write on an SSD, so that the next commit comes
+/// first. A timer that is due before the status's next update would also cost a system call to set.
+const LOOK_AFTER: Duration = Duration::from_millis(10);
 
 /// While more is committed, so many jobs may be queued: on a busy machine, a thread that sleeps after each would wait for a processor
 /// each time. For so long openraft's applied index is ahead of the state, but never at the commit index or at a change of members.
@@ -490,9 +491,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let has_only_commands = run.iter().all(|entry| matches!(entry.payload, Payload::Normal(_)));
         self.jobs.submit(Job { task: Task::Apply(run), done });
         self.unfinished.push_back(applied);
-        // No commit is known while a start applies the log again.
-        let next_commit = self.committed.wait_for(|committed| committed.is_none() || *committed > last);
-        drop(tokio::time::timeout(LOOK_AFTER, next_commit).await);
+        // A new leader and a change of members wait for openraft's applied index.
+        if has_only_commands {
+            // No commit is known while a start applies the log again.
+            let next_commit = self.committed.wait_for(|committed| committed.is_none() || *committed > last);
+            drop(tokio::time::timeout(LOOK_AFTER, next_commit).await);
+        }
         let may_go_on = has_only_commands && *self.committed.borrow() > last;
         self.wait_for_applies(if may_go_on { JOBS_AHEAD } else { 0 }).await?;
         responders.into_iter().for_each(|responder| responder.send(()));
