@@ -318,7 +318,7 @@ fn context(
         dry_run: query.dry_run(),
         epoch: None,
         manager: manager(query, user_agent),
-        client: user_agent.split(' ').next().unwrap_or_default().chars().take(128).collect(),
+        client: clip_name(user_agent.split(' ').next().unwrap_or_default()),
         validation: query.field_validation,
         trusted: false,
         first_attempt: None,
@@ -358,5 +358,11 @@ fn verb(method: &Method, resource: &Resource<'_>, query: &Query) -> Result<&'sta
 /// The field manager of a request: the one that it names, or else its client.
 fn manager(query: &Query, user_agent: &str) -> String {
     let client = user_agent.split('/').next().filter(|name| !name.is_empty()).unwrap_or("unknown");
-    query.field_manager.clone().unwrap_or_else(|| client.chars().take(128).collect())
+    query.field_manager.clone().unwrap_or_else(|| clip_name(client))
+}
+
+fn clip_name(name: &str) -> String {
+    /// Kubernetes' limit for a field manager.
+    const CHARACTERS_MAX: usize = 128;
+    if name.len() <= CHARACTERS_MAX { name.to_owned() } else { name.chars().take(CHARACTERS_MAX).collect() }
 }

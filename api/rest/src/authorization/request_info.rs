@@ -68,7 +68,7 @@ pub(super) fn required_value(selector: &str, field: &str) -> Option<String> {
 
 /// The first value of a query parameter, as handlers read it.
 pub(crate) fn parameter(query: &str, name: &str) -> Option<String> {
-    let mut pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    let mut pairs = query.split_terminator('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
     let (_, value) = pairs.find(|(key, _)| percent_decode_str(key).eq(name.bytes()))?;
     Some(percent_decode_str(&value.replace('+', " ")).decode_utf8_lossy().into_owned())
 }

@@ -22,6 +22,9 @@ pub(crate) fn split_moment(path: &str) -> (Option<&str>, &str) {
 /// A path with its percent-encoded characters decoded once, as Go's servers do: an encoded character names the same resource as a
 /// plain one, an encoded slash included.
 pub(crate) fn decode(path: &str) -> Result<Cow<'_, str>, Status> {
+    if !path.contains('%') {
+        return Ok(Cow::Borrowed(path));
+    }
     let is_escape = |text: &str| text.as_bytes().get(..2).is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit));
     if let Some(bad) = path.split('%').skip(1).find(|text| !is_escape(text)) {
         let shown: String = bad.chars().take(2).collect();
@@ -93,14 +96,17 @@ impl<'a> Resource<'a> {
             "apis" => (parts.next()?, parts.next()?),
             _ => return None,
         };
-        let mut rest: Vec<&str> = parts.collect();
-        let watch = rest.first() == Some(&"watch") && rest.len() > 1;
-        if watch {
-            rest.remove(0);
+        // The longest form is `watch/namespaces/NAMESPACE/PLURAL/NAME/SUBRESOURCE`.
+        let mut segments = [""; 6];
+        let mut count = 0;
+        for part in parts {
+            *segments.get_mut(count)? = part;
+            count += 1;
         }
+        let watch = segments[0] == "watch" && count > 1;
         let base = Self { group, version, plural: "", namespace: "", name: "", subresource: "", watch };
         let sub = |parts: &[&'a str]| if let [sub, ..] = parts { *sub } else { "" };
-        match rest[..] {
+        match segments[usize::from(watch)..count] {
             // A namespace's own subresources look like resources in it.
             ["namespaces", name, subresource @ ("status" | "finalize")] => {
                 Some(Self { plural: "namespaces", name, subresource, ..base })

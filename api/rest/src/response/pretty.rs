@@ -21,9 +21,10 @@ const INTERACTIVE_AGENTS: [&str; 3] = ["curl", "Wget", "Mozilla/5.0"];
 
 /// Whether the answer to a request is to be indented: objects and discovery are, streams and OpenAPI never.
 pub(crate) fn is_wanted(request: &Request, path: &str) -> bool {
+    let user_agent = text(request.headers(), USER_AGENT);
     let is_asked = match parameter(query_of(request), "pretty").filter(|value| !value.is_empty()) {
         Some(value) => ["1", "t", "T", "true", "TRUE", "True"].contains(&&*value),
-        None => INTERACTIVE_AGENTS.iter().any(|agent| text(request.headers(), USER_AGENT).starts_with(agent)),
+        None => INTERACTIVE_AGENTS.iter().any(|agent| user_agent.starts_with(agent)),
     };
     is_asked
         && matches!(path.split('/').nth(1), Some("" | "api" | "apis" | "version"))
