@@ -6,6 +6,8 @@ use anyhow::{Context, Result};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tracing_subscriber::EnvFilter;
 
+use crate::log_fields::LogFields;
+
 const DEFAULT_LOG: &str = "info,openraft=error";
 
 /// A Kubernetes control plane in one binary.
@@ -176,7 +178,7 @@ fn start_logging(filter: &str, json: bool) {
     let filter =
         EnvFilter::try_new(trireme_process::log_filter::expand(filter)).unwrap_or_else(|_| EnvFilter::new("info"));
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false);
-    if json { builder.json().with_span_list(false).init() } else { builder.init() }
+    if json { builder.json().with_span_list(false).init() } else { builder.fmt_fields(LogFields).init() }
 }
 
 #[cfg(test)]

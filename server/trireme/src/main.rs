@@ -9,6 +9,7 @@ mod dev;
 mod front_door;
 mod help;
 mod k3s_hints;
+mod log_fields;
 mod settings;
 #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
 mod static_glibc;
