@@ -54,6 +54,10 @@ impl Cursor for QuorumCursor {
         self.cursor.limit_disk_reads(limit);
     }
 
+    fn enable_progress(&mut self) {
+        self.cursor.enable_progress();
+    }
+
     fn next(&mut self, max: usize) -> BoxFuture<'_, Result<EventBatch, WatchError>> {
         Box::pin(async move {
             tokio::select! {

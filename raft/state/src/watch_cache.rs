@@ -1,20 +1,22 @@
 //! The watch cache: the latest snapshot for readers, and a ring of recent events for watchers, as in kube-apiserver.
 //!
 //! Each member has one. Apply publishes to it after each log entry. A watcher is a [`WatchCacheCursor`]: a position and a
-//! prefix, without a buffer of its own, woken when its resource changes. A cursor behind the ring reads stored versions.
+//! prefix, without a buffer of its own, woken when one of its keys changes. A cursor behind the ring reads stored versions.
 
 mod recent_events;
+mod subscriptions;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::task::Poll;
 
-use bytes::Bytes;
 use planted_bugs::planted;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use self::recent_events::RecentEvents;
+use self::subscriptions::{Subscription, Subscriptions, Wakeups};
 use crate::history::{ChangePage, History, StoredChange};
-use crate::snapshot::partition;
 use crate::store::{
     BoxFuture, Cursor, DiskReadLimit, DiskReadPermit, EventBatch, PastRead, PastState, ReadError, WatchError,
 };
@@ -25,8 +27,8 @@ const HISTORY_PAGE: usize = 512;
 /// A batch reads no further page once it has read this many bytes from disk. Its events are its watcher's own copy, and the
 /// watcher may keep an old snapshot until it gets a batch.
 const HISTORY_BYTES_MAX: usize = 1 << 20;
-/// A publication that changes more resources wakes all watchers. Clients of etcd's API can make any number.
-const TOUCHED_MAX: usize = 1024;
+/// The controllers' prefix. Every write wakes its cursors, because the controllers keep a snapshot until their next batch.
+const ALL_OBJECTS: &[u8] = b"/registry/";
 /// The number of old values that a read loads at a time.
 const VERSIONS_PAGE: usize = 32;
 
@@ -34,9 +36,9 @@ const VERSIONS_PAGE: usize = 32;
 pub struct WatchCache {
     snapshot: RwLock<Snapshot>,
     ring: RwLock<RecentEvents>,
-    /// A channel for each resource, so that a watcher wakes for its own resource only. The one with an empty name wakes for
-    /// all.
-    wakers: Mutex<BTreeMap<Bytes, watch::Sender<Revision>>>,
+    /// Locked while the ring and the snapshot change, so that a cursor never sleeps behind a revision that its caller has seen.
+    subscriptions: Mutex<Subscriptions>,
+    progress_due: Notify,
     revision: watch::Sender<Revision>,
     stopped: watch::Sender<Option<String>>,
     history: Arc<dyn History>,
@@ -50,7 +52,8 @@ impl WatchCache {
         Arc::new(Self {
             snapshot: RwLock::new(snapshot),
             ring: RwLock::new(RecentEvents::new(revision)),
-            wakers: Mutex::default(),
+            subscriptions: Mutex::new(Subscriptions::new(revision)),
+            progress_due: Notify::new(),
             revision: watch::Sender::new(revision),
             stopped: watch::Sender::new(None),
             history,
@@ -60,54 +63,47 @@ impl WatchCache {
 
     /// Publishes the result of applied log entries. Only apply calls it, in log order.
     pub fn publish(&self, snapshot: Snapshot, events: impl IntoIterator<Item = Event>) {
-        let revision = snapshot.revision();
-        let memory_bytes = snapshot.cluster_metadata().buffer_memory_bytes();
-        let mut touched: BTreeSet<Bytes> = BTreeSet::new();
-        let mut events = events.into_iter().peekable();
-        let has_events = events.peek().is_some();
+        let mut wakeups = Wakeups::default();
+        let mut subscriptions = self.subscriptions();
         {
             let mut ring = self.ring.write().unwrap_or_else(PoisonError::into_inner);
-            ring.set_memory(memory_bytes);
+            ring.set_memory(snapshot.cluster_metadata().buffer_memory_bytes());
             for event in events {
-                let resource = partition(&event.entry.key);
-                if touched.len() < TOUCHED_MAX && !resource.is_empty() && !touched.contains(resource) {
-                    touched.insert(Bytes::copy_from_slice(resource));
-                }
+                subscriptions.end_matching(&event.entry.key, event.revision, &mut wakeups);
                 ring.push(event);
             }
         }
-        *self.snapshot.write().unwrap_or_else(PoisonError::into_inner) = snapshot;
-        self.revision.send_replace(revision);
-        if !has_events {
-            return;
-        }
-        if touched.len() == TOUCHED_MAX {
-            return self.wake_all();
-        }
-        let wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
-        for resource in touched.iter().chain([&Bytes::new()]) {
-            if let Some(waker) = wakers.get(resource) {
-                waker.send_replace(revision);
-            }
-        }
+        self.replace_snapshot(snapshot, subscriptions);
+        wakeups.wake();
     }
 
     /// Starts over after a snapshot was installed, with an empty ring.
     pub fn reset(&self, snapshot: Snapshot) {
-        let revision = snapshot.revision();
+        let mut subscriptions = self.subscriptions();
+        let wakeups = subscriptions.end_all();
         if !planted!(EventsKeptAcrossSnapshot) {
-            *self.ring.write().unwrap_or_else(PoisonError::into_inner) = RecentEvents::new(revision);
+            *self.ring.write().unwrap_or_else(PoisonError::into_inner) = RecentEvents::new(snapshot.revision());
         }
-        *self.snapshot.write().unwrap_or_else(PoisonError::into_inner) = snapshot;
-        self.revision.send_replace(revision);
-        self.wake_all();
+        self.replace_snapshot(snapshot, subscriptions);
+        wakeups.wake();
     }
 
-    /// Wakes every watcher, so that those of idle resources can report their progress.
-    pub fn wake_all(&self) {
-        let revision = *self.revision.borrow();
-        // Sending fails when a resource has no watcher left.
-        self.wakers.lock().unwrap_or_else(PoisonError::into_inner).retain(|_, waker| waker.send(revision).is_ok());
+    fn replace_snapshot(&self, snapshot: Snapshot, mut subscriptions: MutexGuard<'_, Subscriptions>) {
+        let revision = snapshot.revision();
+        let _freed_without_locks =
+            std::mem::replace(&mut *self.snapshot.write().unwrap_or_else(PoisonError::into_inner), snapshot);
+        subscriptions.revision = revision;
+        drop(subscriptions);
+        self.revision.send_replace(revision);
+    }
+
+    fn subscriptions(&self) -> MutexGuard<'_, Subscriptions> {
+        self.subscriptions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Wakes the cursors that asked for it with [`Cursor::enable_progress`].
+    pub fn report_progress(&self) {
+        self.progress_due.notify_waiters();
     }
 
     /// Drops the events that were in the ring at the last call already. An idle member calls it periodically to free memory;
@@ -120,7 +116,8 @@ impl WatchCache {
     pub fn stop(&self, reason: String) {
         self.stopped.send_replace(Some(reason));
         self.revision.send_modify(|_| {});
-        self.wake_all();
+        let wakeups = self.subscriptions().end_all();
+        wakeups.wake();
     }
 
     /// The latest snapshot.
@@ -323,20 +320,21 @@ impl WatchCache {
         let floor = self.check_not_compacted(after, oldest)?;
         let after = if planted!(EventLostAtResume) { after + 1 } else { after };
         let after = if planted!(EventRepeatedAtResume) { after.saturating_sub(1).max(floor) } else { after };
-        let resource = Bytes::copy_from_slice(partition(prefix));
-        let mut wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
-        let waker = wakers.entry(resource).or_insert_with(|| watch::Sender::new(0)).subscribe();
-        let prefix = Bytes::copy_from_slice(prefix);
-        Ok(Box::new(WatchCacheCursor {
+        let prefix = Arc::<[u8]>::from(prefix);
+        let mut cursor = WatchCacheCursor {
             feed: self.clone(),
+            woken_by: if *prefix == *ALL_OBJECTS { Arc::default() } else { prefix.clone() },
             prefix,
             position: after,
             rest: None,
             oldest,
-            waker,
+            subscription: None,
+            wants_progress: false,
             limit: None,
             permit: None,
-        }))
+        };
+        cursor.renew_subscription();
+        Ok(Box::new(cursor))
     }
 }
 
@@ -396,27 +394,37 @@ enum OldestEvent {
 /// A watcher's position in the events of a prefix.
 pub struct WatchCacheCursor {
     feed: Arc<WatchCache>,
-    prefix: Bytes,
+    prefix: Arc<[u8]>,
+    /// The prefix of its subscriptions.
+    woken_by: Arc<[u8]>,
     /// Every event of the prefix up to this revision was taken.
     position: Revision,
     /// The next change, when a part of the revision after `position` was taken.
     rest: Option<RevisionKey>,
     oldest: OldestEvent,
-    waker: watch::Receiver<Revision>,
+    /// `None` while it has events to read.
+    subscription: Option<Arc<Subscription>>,
+    wants_progress: bool,
     limit: Option<Arc<dyn DiskReadLimit>>,
     /// The room of the last batch, if that came from disk.
     permit: Option<Box<dyn DiskReadPermit>>,
 }
 
 impl WatchCacheCursor {
+    /// See [`Subscriptions::renew`]. Returns the latest revision.
+    fn renew_subscription(&mut self) -> Revision {
+        let mut subscriptions = self.feed.subscriptions();
+        self.position = subscriptions.renew(&mut self.subscription, &self.woken_by, self.position);
+        subscriptions.revision
+    }
+
     /// Takes the events that are there, without waiting for more.
-    async fn take(&mut self, max: usize) -> Result<EventBatch, WatchError> {
+    async fn take(&mut self, max: usize, stop_at: Revision) -> Result<EventBatch, WatchError> {
         let mut batch = EventBatch { events: Vec::new(), progress: self.position };
         let mut read_bytes = 0;
         let mut copied_bytes = 0;
         let mut permit = None;
         loop {
-            let stop_at = *self.feed.revision.borrow();
             let from_ring = self.take_from_ring(max, &mut batch);
             if !from_ring {
                 if let (None, Some(limit)) = (&permit, &self.limit) {
@@ -499,33 +507,66 @@ impl Cursor for WatchCacheCursor {
         self.limit = Some(limit);
     }
 
+    fn enable_progress(&mut self) {
+        self.wants_progress = true;
+    }
+
+    fn skip_to(&mut self, revision: Revision) {
+        if revision > self.position {
+            self.position = revision;
+            self.rest = None;
+        }
+        if self.rest.is_none() {
+            self.permit = None;
+        }
+    }
+
     fn next(&mut self, max: usize) -> BoxFuture<'_, Result<EventBatch, WatchError>> {
         if self.rest.is_none() {
             self.permit = None;
         }
         Box::pin(async move {
+            let feed = self.feed.clone();
+            let before = self.position;
             loop {
-                if let Some(reason) = self.feed.stopped.borrow().clone() {
+                // In this order, neither a report nor a stop can pass unnoticed.
+                let mut progress_due = pin!(feed.progress_due.notified());
+                let latest = self.renew_subscription();
+                if let Some(reason) = feed.stopped.borrow().clone() {
                     return Err(WatchError::Stopping(reason));
                 }
-                self.waker.borrow_and_update();
-                let before = self.position;
-                if *self.feed.revision.borrow() > before {
-                    let batch = match self.rest {
-                        Some(first) => self.take_part(first).await?,
-                        None => self.take(max.max(1)).await?,
-                    };
-                    if !batch.events.is_empty() || batch.progress > before {
-                        return Ok(batch);
+
+                if let Some(subscription) = &self.subscription {
+                    if self.position > before {
+                        return Ok(EventBatch { events: Vec::new(), progress: self.position });
                     }
-                    if self.rest.is_some() {
-                        continue;
-                    }
+                    let mut ended = pin!(subscription.wait());
+                    poll_fn(|context| match ended.as_mut().poll(context) {
+                        Poll::Pending if self.wants_progress => progress_due.as_mut().poll(context),
+                        poll => poll,
+                    })
+                    .await;
+                    continue;
                 }
-                if self.waker.changed().await.is_err() {
-                    return Err(WatchError::Stopping("the store is closed".to_owned()));
+
+                let batch = match self.rest {
+                    Some(first) => self.take_part(first).await?,
+                    None => self.take(max.max(1), latest).await?,
+                };
+                if !batch.events.is_empty() || batch.progress > before {
+                    // The caller may take long to come back.
+                    self.renew_subscription();
+                    return Ok(batch);
                 }
             }
         })
+    }
+}
+
+impl Drop for WatchCacheCursor {
+    fn drop(&mut self) {
+        if let Some(subscription) = self.subscription.take() {
+            self.feed.subscriptions().release(subscription);
+        }
     }
 }

@@ -4,3 +4,4 @@ mod model;
 mod object_history;
 mod txn;
 mod watch_cache;
+mod watch_model;

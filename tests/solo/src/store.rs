@@ -107,7 +107,17 @@ impl Solo {
         self.watch_cache.drop_old();
     }
 
-    fn apply(&self, commands: Vec<Command>) -> Vec<Outcome> {
+    /// The watch cache, for what a member's tasks do with it.
+    pub fn watch_cache(&self) -> &WatchCache {
+        &self.watch_cache
+    }
+
+    /// Applies commands as if they came in a Raft snapshot: their events are stored, but not published.
+    pub fn install(&self, commands: Vec<Command>) {
+        self.apply(commands, true);
+    }
+
+    fn apply(&self, commands: Vec<Command>, is_snapshot: bool) -> Vec<Outcome> {
         let mut guard = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let (state, sequence) = &mut *guard;
         let stamped: Vec<SequencedCommand> = commands
@@ -126,14 +136,18 @@ impl Solo {
             status.applied_index += 1;
             std::mem::replace(&mut status.epoch, snapshot.epoch()) != snapshot.epoch()
         });
-        self.watch_cache.publish(snapshot, applied.take_events());
+        if is_snapshot {
+            self.watch_cache.reset(snapshot);
+        } else {
+            self.watch_cache.publish(snapshot, applied.take_events());
+        }
         applied.outcomes
     }
 }
 
 impl Store for Solo {
     fn propose(&self, commands: Vec<Command>, _deadline: Instant) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
-        Box::pin(async move { Ok(self.apply(commands)) })
+        Box::pin(async move { Ok(self.apply(commands, false)) })
     }
 
     fn read(&self, level: ReadLevel, deadline: Instant) -> BoxFuture<'_, Result<Snapshot, ReadError>> {

@@ -14,12 +14,11 @@ use raft_state::store::{BoxFuture, Cursor, DiskReadLimit, EventBatch, WatchError
 use super::definitions;
 use super::reading::{BATCH_BYTES, serve_all, served_len};
 use crate::Api;
-use crate::storage::watch_index::IndexedCursor;
 
 struct CustomCursor {
     api: Arc<Api>,
     version: CustomVersion,
-    objects: IndexedCursor,
+    objects: Box<dyn Cursor>,
     definition: Box<dyn Cursor>,
     /// The revision at which the definition was seen to be outdated. The events before it are still sent.
     outdated_at: Option<Revision>,
@@ -34,7 +33,7 @@ struct CustomCursor {
 pub(crate) fn cursor(
     api: &Arc<Api>,
     version: CustomVersion,
-    objects: IndexedCursor,
+    objects: Box<dyn Cursor>,
     after: Revision,
 ) -> Result<Box<dyn Cursor>, WatchError> {
     let key = definitions::key(version.kind().group, version.kind().plural);
@@ -120,7 +119,6 @@ impl CustomCursor {
         let current = definitions::by_plural(&snapshot, kind.group, kind.plural);
         if current.is_none_or(|current| identity(&current) != identity(self.version.resource())) {
             self.outdated_at = Some(snapshot.revision());
-            self.objects.detach();
         }
     }
 }

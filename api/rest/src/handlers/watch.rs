@@ -14,7 +14,7 @@ use axum::response::Response;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::{FutureExt, stream};
 use http::StatusCode;
-use raft_state::store::Cursor;
+use raft_state::store::{Cursor, EventBatch, WatchError};
 use raft_state::{Entry, Event};
 use tokio::time::Instant;
 
@@ -30,7 +30,6 @@ use crate::storage::cached_forms::{enveloped, json as json_of};
 use crate::storage::codec::decode;
 use crate::storage::read::{fresh, revision};
 use crate::storage::selection_predicate::SelectionPredicate;
-use crate::storage::watch_index;
 use crate::{Api, Status, custom, quorum};
 
 /// Interval of bookmarks, as in kube-apiserver.
@@ -116,15 +115,7 @@ pub(super) async fn begin(
     }
     list_options::check(query, true, &api.config.gates)?;
     let (start, initial) = start_position(api, context, query, &filter).await?;
-    let indexed = |term| api.watch_index.watch(&api.store, context.kind, context.prefix(), term, start);
-    let cursor = match (context.custom(), watch_index::term_of(context.kind, &context.namespace, &filter)) {
-        // A dispatcher can outlive a definition, so it must not depend on its fields.
-        (Some(version), _) => indexed(watch_index::term_of_scope(context.kind, &context.namespace))
-            .and_then(|objects| custom::cursor(api, version.clone(), objects, start)),
-        (None, Some(term)) => indexed(term).map(|cursor| Box::new(cursor) as Box<dyn Cursor>),
-        (None, None) => api.store.watch(context.prefix().as_bytes(), start),
-    };
-    let mut cursor = match cursor {
+    let mut cursor = match open_cursor(api, context, &filter, start) {
         Ok(cursor) => quorum::until_lost(&*api.store, cursor).map_err(|error| Status::from_watch_error(&error))?,
         Err(error) => {
             return Ok(WatchStart::Refused(framed(
@@ -160,6 +151,32 @@ pub(super) async fn begin(
         watcher.bookmark(true);
     }
     Ok(WatchStart::Watcher(Box::new(watcher)))
+}
+
+/// A cursor that as few events as possible wake besides those that the filter selects.
+fn open_cursor(
+    api: &Arc<Api>,
+    context: &Context,
+    filter: &SelectionPredicate,
+    after: u64,
+) -> Result<Box<dyn Cursor>, WatchError> {
+    let kind = context.kind;
+    let namespace = match &*context.namespace {
+        "" if kind.namespaced() => filter.required("metadata.namespace").unwrap_or_default(),
+        namespace => namespace,
+    };
+    let (prefix, term) = match filter.required("metadata.name") {
+        Some(name) if !kind.namespaced() || !namespace.is_empty() => (kind.key(namespace, name), None),
+        _ if namespace.is_empty() => (kind.key_prefix(), filter.indexed(kind)),
+        _ => (kind.key(namespace, ""), filter.indexed(kind)),
+    };
+    let cursor = api.store.watch(prefix.as_bytes(), after)?;
+    match (context.custom(), term) {
+        // A dispatcher can outlive a definition, so custom kinds have none.
+        (Some(version), _) => custom::cursor(api, version.clone(), cursor, after),
+        (None, Some(term)) => api.watch_index.watch(&*api.store, kind, cursor, term, after),
+        (None, None) => Ok(cursor),
+    }
 }
 
 /// The revision after which a watch starts, and its initial objects: all that exist when the client names no revision or 0,
@@ -265,7 +282,7 @@ impl Watcher {
         piece.freeze()
     }
 
-    fn take(&mut self, batch: Result<raft_state::store::EventBatch, raft_state::store::WatchError>) {
+    fn take(&mut self, batch: Result<EventBatch, WatchError>) {
         match batch {
             Ok(batch) => {
                 for event in &batch.events {
@@ -276,7 +293,7 @@ impl Watcher {
             }
             Err(error) => {
                 // A member that stops, or has no quorum, ends its watches without an error: clients resume on another member.
-                if let raft_state::store::WatchError::Compacted { .. } = &error {
+                if let WatchError::Compacted { .. } = &error {
                     self.pending.push_back(Pending::Error(Box::new(Status::from_watch_error(&error))));
                 }
                 self.done = true;

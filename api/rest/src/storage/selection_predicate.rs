@@ -22,11 +22,8 @@ pub(crate) struct SelectionPredicate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum IndexedField {
     Name,
-    Namespace,
     /// One of the kind's selectable fields, by its position.
     Selectable(usize),
-    /// Empty in every object: for watches of a whole resource.
-    Constant,
 }
 
 impl SelectionPredicate {
@@ -78,6 +75,11 @@ impl SelectionPredicate {
             };
             Some((field, term.value.as_str()))
         })
+    }
+
+    /// The value that a field must have, if the selector names one.
+    pub(crate) fn required(&self, field: &str) -> Option<&str> {
+        self.fields.iter().find(|term| term.equal && term.field == field).map(|term| term.value.as_str())
     }
 
     /// Whether it matches an entry. Selectors of name and namespace read its key alone.

@@ -1,91 +1,76 @@
-//! The watch index: watches of one node's pods, one name or one namespace are looked up by an event instead of each reading every event.
+//! The watch index: an event wakes only the watches of its pod's node, or of its name in all namespaces.
 //!
-//! One dispatcher reads the events of a resource and queues each for the watches of its value. A watch that is behind the
-//! dispatcher, because it began in the past or let its queue overflow, reads the store by itself until it has caught up.
+//! These watches have no key prefix by which the store could wake them. One dispatcher reads the events of a resource, and queues the
+//! revision of each for the watches of its value. They read these revisions from the store, so a queue keeps no object in memory.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 
 use api_kinds::Kind;
 use parking_lot::Mutex;
 use raft_state::store::{BoxFuture, Cursor, DiskReadLimit, EventBatch, Store, WatchError};
-use raft_state::{Entry, Event, Revision};
+use raft_state::{Entry, Revision};
 use tokio::sync::Notify;
 
 use super::cached_forms::{Selectable, fields_of};
-use super::selection_predicate::{IndexedField, SelectionPredicate, address};
+use super::selection_predicate::{IndexedField, address};
 
-/// Events that wait for one watch. They keep old versions in memory, which a client that does not read must not do for long.
-const QUEUE_MAX: usize = 256;
-/// The same limit in bytes. It is small, because the watches of different namespaces share no events.
-const QUEUE_BYTES_MAX: usize = 256 << 10;
+/// The spans in a queue, 256 bytes in all. Beyond that the last span grows, and its watch also reads events of other values.
+const QUEUE_MAX: usize = 16;
 /// Events that are dispatched under one lock.
 const BATCH: usize = 256;
-
-/// The term under which a watch is indexed, if any.
-///
-/// Every node watches some resources as a whole. The store wakes each of its cursors twice a second to advance it; behind a dispatcher,
-/// these watches sleep until there is an event.
-pub(crate) fn term_of<'f>(
-    kind: &Kind,
-    namespace: &'f str,
-    filter: &'f SelectionPredicate,
-) -> Option<(IndexedField, &'f str)> {
-    let is_watched_by_nodes = matches!(
-        kind.builtin_name(),
-        "Service"
-            | "EndpointSlice"
-            | "ServiceCIDR"
-            | "Node"
-            | "NetworkPolicy"
-            | "Namespace"
-            | "CSIDriver"
-            | "RuntimeClass"
-    );
-    match filter.indexed(kind) {
-        None if is_watched_by_nodes || !namespace.is_empty() => Some(term_of_scope(kind, namespace)),
-        term => term,
-    }
-}
-
-/// The term of all objects in a namespace, or of the whole resource when `namespace` is empty.
-pub(crate) fn term_of_scope<'n>(kind: &Kind, namespace: &'n str) -> (IndexedField, &'n str) {
-    if kind.namespaced() && !namespace.is_empty() {
-        (IndexedField::Namespace, namespace)
-    } else {
-        (IndexedField::Constant, "")
-    }
-}
 
 /// The dispatchers of one member, by resource and field. Each lives as long as one of its watches.
 #[derive(Default)]
 pub(crate) struct WatchIndex(Mutex<BTreeMap<(String, IndexedField), Weak<Dispatcher>>>);
 
 impl WatchIndex {
-    /// A cursor over the events of `prefix` above `after` that may leave out those in which `field` neither has nor had `value`.
+    /// Makes a cursor of the store, which starts after a revision, skip most events in which `field` neither has nor had `value`.
     pub(crate) fn watch(
         &self,
-        store: &Arc<dyn Store>,
+        store: &dyn Store,
         kind: &'static Kind,
-        prefix: String,
+        cursor: Box<dyn Cursor>,
         (field, value): (IndexedField, &str),
         after: Revision,
-    ) -> Result<IndexedCursor, WatchError> {
-        let source = Source::Store(store.watch(prefix.as_bytes(), after)?);
+    ) -> Result<Box<dyn Cursor>, WatchError> {
         let mut dispatchers = self.0.lock();
         let known = dispatchers.entry((kind.key_prefix(), field)).or_default();
-        let dispatcher = match known.upgrade().filter(|dispatcher| !dispatcher.lock().ended) {
+        let dispatcher = match known.upgrade().filter(|dispatcher| !dispatcher.lock().has_ended()) {
             Some(dispatcher) => dispatcher,
-            None => start(&**store, kind, field)?,
+            None => start(store, kind, field)?,
         };
         *known = Arc::downgrade(&dispatcher);
-        let (store, value) = (store.clone(), value.to_owned());
-        Ok(IndexedCursor { store, dispatcher, prefix, value, position: after, source, limit: None, is_detached: false })
+        let (id, changed) = dispatcher.lock().insert(value);
+        Ok(Box::new(IndexedCursor { cursor, dispatcher, value: value.to_owned(), id, changed, position: after }))
     }
 }
 
 type Dispatcher = Mutex<Queues>;
+
+/// Revisions that a watch must read.
+#[derive(Clone, Copy)]
+struct Span {
+    after: Revision,
+    through: Revision,
+}
+
+struct Queue {
+    spans: VecDeque<Span>,
+    changed: Arc<Notify>,
+}
+
+impl Queue {
+    fn push(&mut self, span: Span) {
+        let is_full = self.spans.len() == QUEUE_MAX;
+        match self.spans.back_mut() {
+            Some(last) if is_full || last.through >= span.after => last.through = span.through,
+            _ => self.spans.push_back(span),
+        }
+        self.changed.notify_one();
+    }
+}
 
 #[derive(Default)]
 struct Queues {
@@ -93,34 +78,40 @@ struct Queues {
     last_id: u64,
     /// Every event up to this revision is queued.
     progress: Revision,
-    /// The dispatcher's own watch has failed, or has split a revision.
-    ended: bool,
-}
-
-struct Queue {
-    events: Vec<Event>,
-    bytes: usize,
-    /// Set by an overflow: the revision before the first event that was dropped.
-    overflowed_after: Option<Revision>,
-    changed: Arc<Notify>,
+    /// A new queue has missed events up to this revision. It is above `progress` between the parts of a large revision.
+    missed_through: Revision,
 }
 
 impl Queues {
-    fn push(&mut self, value: &str, event: &Event) {
-        let Some(queues) = self.by_value.get_mut(value) else { return };
-        for queue in queues.values_mut().filter(|queue| queue.overflowed_after.is_none()) {
-            queue.events.push(event.clone());
-            queue.bytes += event.size_bytes();
-            if queue.events.len() > QUEUE_MAX || queue.bytes > QUEUE_BYTES_MAX {
-                queue.overflowed_after = Some(std::mem::take(&mut queue.events)[0].revision - 1);
-            }
-            queue.changed.notify_one();
-        }
+    fn insert(&mut self, value: &str) -> (u64, Arc<Notify>) {
+        self.last_id += 1;
+        let changed = Arc::<Notify>::default();
+        let queue = Queue { spans: [Span { after: 0, through: self.missed_through }].into(), changed: changed.clone() };
+        self.by_value.entry(value.to_owned()).or_default().insert(self.last_id, queue);
+        (self.last_id, changed)
     }
 
+    fn push(&mut self, value: &str, revision: Revision) {
+        let Some(queues) = self.by_value.get_mut(value) else { return };
+        queues.values_mut().for_each(|queue| queue.push(Span { after: revision - 1, through: revision }));
+    }
+
+    /// The first revisions above its position that a watch must read.
+    fn unread(&mut self, value: &str, id: u64, position: Revision) -> Option<Span> {
+        let spans = &mut self.by_value.get_mut(value)?.get_mut(&id)?.spans;
+        spans.retain(|span| span.through > position);
+        spans.front().map(|span| Span { after: span.after.max(position), ..*span })
+    }
+
+    /// Leaves all further revisions to the watches, which get the dispatcher's error from the store.
     fn end(&mut self) {
-        self.ended = true;
-        self.by_value.values().flat_map(BTreeMap::values).for_each(|queue| queue.changed.notify_one());
+        self.missed_through = Revision::MAX;
+        let rest = Span { after: self.progress, through: Revision::MAX };
+        self.by_value.values_mut().flat_map(BTreeMap::values_mut).for_each(|queue| queue.push(rest));
+    }
+
+    fn has_ended(&self) -> bool {
+        self.missed_through == Revision::MAX
     }
 
     fn remove(&mut self, value: &str, id: u64) {
@@ -134,8 +125,9 @@ impl Queues {
 
 fn start(store: &dyn Store, kind: &'static Kind, field: IndexedField) -> Result<Arc<Dispatcher>, WatchError> {
     let progress = store.snapshot().revision();
-    let cursor = store.watch(kind.key_prefix().as_bytes(), progress)?;
-    let dispatcher = Arc::new(Mutex::new(Queues { progress, ..Queues::default() }));
+    let mut cursor = store.watch(kind.key_prefix().as_bytes(), progress)?;
+    cursor.enable_progress();
+    let dispatcher = Arc::new(Mutex::new(Queues { progress, missed_through: progress, ..Queues::default() }));
     tokio::spawn(dispatch(Arc::downgrade(&dispatcher), cursor, kind, field));
     Ok(dispatcher)
 }
@@ -144,7 +136,7 @@ async fn dispatch(dispatcher: Weak<Dispatcher>, mut cursor: Box<dyn Cursor>, kin
     loop {
         let batch = cursor.next(BATCH).await;
         let Some(dispatcher) = dispatcher.upgrade() else { return };
-        let Some(batch) = batch.ok().filter(|batch| !splits_revision(batch)) else { return dispatcher.lock().end() };
+        let Ok(batch) = batch else { return dispatcher.lock().end() };
         // Objects are parsed before the lock is taken.
         let mut routed = Vec::with_capacity(batch.events.len());
         for event in &batch.events {
@@ -156,8 +148,9 @@ async fn dispatch(dispatcher: Weak<Dispatcher>, mut cursor: Box<dyn Cursor>, kin
         }
         {
             let mut queues = dispatcher.lock();
-            routed.into_iter().for_each(|(value, event)| queues.push(&value, event));
+            routed.into_iter().for_each(|(value, event)| queues.push(&value, event.revision));
             queues.progress = batch.progress;
+            queues.missed_through = batch.partial_revision().unwrap_or(batch.progress);
         }
         if batch.events.len() >= BATCH {
             tokio::task::yield_now().await;
@@ -165,16 +158,9 @@ async fn dispatch(dispatcher: Weak<Dispatcher>, mut cursor: Box<dyn Cursor>, kin
     }
 }
 
-/// Whether a batch ends within a revision, as it can when a large one is read from disk. Queues hold whole revisions only.
-fn splits_revision(batch: &EventBatch) -> bool {
-    batch.events.last().is_some_and(|event| event.revision > batch.progress)
-}
-
 fn value_of<'e>(kind: &'static Kind, field: IndexedField, entry: &'e Entry) -> Cow<'e, str> {
     match field {
-        IndexedField::Constant => "".into(),
         IndexedField::Name => address(kind, &entry.key).1.into(),
-        IndexedField::Namespace => address(kind, &entry.key).0.into(),
         IndexedField::Selectable(index) => match fields_of(kind, entry) {
             Selectable::Resident(fields) => fields.at(index).into(),
             Selectable::Cached(fields) => fields.at(index).to_owned().into(),
@@ -183,93 +169,45 @@ fn value_of<'e>(kind: &'static Kind, field: IndexedField, entry: &'e Entry) -> C
 }
 
 /// A cursor that sleeps until there is an event of its value, however far the store advances.
-pub(crate) struct IndexedCursor {
-    store: Arc<dyn Store>,
+struct IndexedCursor {
+    cursor: Box<dyn Cursor>,
     dispatcher: Arc<Dispatcher>,
-    prefix: String,
     value: String,
+    id: u64,
+    changed: Arc<Notify>,
     /// Every event up to this revision was taken.
     position: Revision,
-    source: Source,
-    limit: Option<Arc<dyn DiskReadLimit>>,
-    /// Whether it reads the store for good, once its queue is empty.
-    is_detached: bool,
-}
-
-enum Source {
-    Store(Box<dyn Cursor>),
-    Queue { id: u64, changed: Arc<Notify> },
 }
 
 impl IndexedCursor {
-    /// Leaves the index, for a caller that waits for a revision and not for an event.
-    pub(crate) fn detach(&mut self) {
-        self.is_detached = true;
-    }
-
-    /// Changes from the store to a queue, if the dispatcher has not passed this cursor.
-    fn subscribe(&mut self) {
-        let Source::Store(_) = self.source else { return };
-        let mut queues = self.dispatcher.lock();
-        if self.is_detached || queues.ended || queues.progress > self.position {
-            return;
-        }
-        queues.last_id += 1;
-        let (id, changed) = (queues.last_id, Arc::<Notify>::default());
-        let queue = Queue { events: Vec::new(), bytes: 0, overflowed_after: None, changed: changed.clone() };
-        queues.by_value.entry(self.value.clone()).or_default().insert(id, queue);
-        self.source = Source::Queue { id, changed };
-    }
-
-    /// Empties this cursor's queue. The flag says whether more will come through it.
-    fn take(&self, id: u64) -> (EventBatch, bool) {
-        let mut queues = self.dispatcher.lock();
-        let (progress, ended) = (queues.progress, queues.ended);
-        let Some(queue) = queues.by_value.get_mut(&self.value).and_then(|queues| queues.get_mut(&id)) else {
-            return (EventBatch::default(), false);
-        };
-        let mut events = std::mem::take(&mut queue.events);
-        queue.bytes = 0;
-        events.retain(|event| event.revision > self.position && event.entry.key.starts_with(self.prefix.as_bytes()));
-        let is_open = !ended && !self.is_detached && queue.overflowed_after.is_none();
-        (EventBatch { events, progress: queue.overflowed_after.unwrap_or(progress) }, is_open)
-    }
-
     async fn next_batch(&mut self, max: usize) -> Result<EventBatch, WatchError> {
         loop {
-            self.subscribe();
-            let (id, changed) = match &mut self.source {
-                Source::Store(cursor) => return cursor.next(max).await,
-                Source::Queue { id, changed } => (*id, changed.clone()),
+            let (unread, progress) = {
+                let mut queues = self.dispatcher.lock();
+                (queues.unread(&self.value, self.id, self.position), queues.progress)
             };
-            match self.take(id) {
-                (batch, _) if batch.progress > self.position => return Ok(batch),
-                (_, true) => changed.notified().await,
-                (_, false) => {
-                    self.dispatcher.lock().remove(&self.value, id);
-                    self.source = Source::Store(self.store.watch(self.prefix.as_bytes(), self.position)?);
-                    if let Some(limit) = self.limit.take() {
-                        self.limit_disk_reads(limit);
-                    }
-                }
+            if let Some(Span { after, through }) = unread {
+                self.cursor.skip_to(after);
+                return self.cursor.next(usize::try_from(through - after).unwrap_or(max).min(max)).await;
             }
+            self.cursor.skip_to(progress);
+            if progress > self.position {
+                return Ok(EventBatch { events: Vec::new(), progress });
+            }
+            self.changed.notified().await;
         }
     }
 }
 
 impl Cursor for IndexedCursor {
     fn limit_disk_reads(&mut self, limit: Arc<dyn DiskReadLimit>) {
-        if let Source::Store(cursor) = &mut self.source {
-            cursor.limit_disk_reads(limit.clone());
-        }
-        self.limit = Some(limit);
+        self.cursor.limit_disk_reads(limit);
     }
 
     fn next(&mut self, max: usize) -> BoxFuture<'_, Result<EventBatch, WatchError>> {
         Box::pin(async move {
             let batch = self.next_batch(max).await?;
             self.position = batch.progress;
-            self.is_detached |= splits_revision(&batch);
             Ok(batch)
         })
     }
@@ -277,8 +215,6 @@ impl Cursor for IndexedCursor {
 
 impl Drop for IndexedCursor {
     fn drop(&mut self) {
-        if let Source::Queue { id, .. } = self.source {
-            self.dispatcher.lock().remove(&self.value, id);
-        }
+        self.dispatcher.lock().remove(&self.value, self.id);
     }
 }

@@ -2,6 +2,9 @@
 
 use api_json::{Value, json};
 use http::Method;
+use raft_state::store::Store;
+use raft_state::txn::{Op, Put};
+use raft_state::{Command, Txn};
 
 use crate::server::{Server, Watch};
 
@@ -149,7 +152,6 @@ async fn a_watch_of_a_name_loses_nothing_while_it_is_not_read() {
     let first = make(&server, "a").await;
     let path = format!("{MAPS}?watch=true&fieldSelector=metadata.name%3Da&resourceVersion={first}");
     let mut watch = server.watch(&path).await;
-    // Rounds below and above what the watch index queues.
     for (round, changes) in [1, 1, 600, 1, 1, 3].into_iter().enumerate() {
         make(&server, &format!("other-{round}")).await;
         for change in 0..changes {
@@ -172,7 +174,6 @@ async fn a_watch_of_a_namespace_loses_no_large_event() {
     let server = Server::new().await;
     let first = make(&server, "a").await;
     let mut watch = server.watch(&format!("{MAPS}?watch=true&resourceVersion={first}")).await;
-    // Rounds below and above the bytes that the watch index queues.
     for (round, bytes) in [1, 1, 100_000, 1, 300_000, 1, 1].into_iter().enumerate() {
         let names = [0, 1, 2].map(|number| format!("m{round}-{number}"));
         for name in &names {
@@ -188,4 +189,75 @@ async fn a_watch_of_a_namespace_loses_no_large_event() {
     }
     server.delete(&format!("{MAPS}/a"), &json!({})).await.ok();
     assert_eq!(watch.names(1).await, ["DELETED a"]);
+}
+
+#[tokio::test]
+async fn an_indexed_watch_survives_full_queues_and_split_revisions() {
+    let server = Server::new().await;
+    let first = make(&server, "other").await;
+    let path = format!("/api/v1/configmaps?watch=true&fieldSelector=metadata.name%3Da&resourceVersion={first}");
+    let mut watch = server.watch(&path).await;
+    let mut count = 0;
+    // Installed revisions are read from disk, and the large ones in parts. Without its own name, the watch has nothing to read.
+    for (revisions, keys, names) in
+        [(1, 1, "a"), (100, 1, "abb"), (2, 4100, "ab"), (3, 1, "b"), (2, 2100, "b"), (5, 1, "ba")]
+    {
+        let mut expected = Vec::new();
+        for _ in 0..revisions {
+            let put = |number: usize| {
+                let name = &names[number % names.len()..][..1];
+                let object = json!({"metadata": {"name": name, "namespace": format!("n{number}")}});
+                if name == "a" {
+                    expected.push(format!("n{number}"));
+                }
+                let key = format!("/registry/core/configmaps/n{number}/{name}").into();
+                Op::Put(Put { key, value: Some(object.to_string().into()), lease: Some(0), want_previous: false })
+            };
+            let then = (count..count + keys).map(put).collect();
+            server.store.install(vec![Command::EtcdTxn(Txn { then, ..Txn::default() })]);
+            count += keys;
+        }
+        // The dispatcher yields after each large batch.
+        for _ in 0..20 {
+            tokio::task::yield_now().await;
+        }
+        for namespace in expected {
+            assert_eq!(watch.next().await.unwrap()["object"]["metadata"]["namespace"], namespace);
+        }
+        // This would end a watch that has left the index.
+        server.compact(server.store.snapshot().revision()).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sleeping_watch_outlives_a_compaction_and_gets_bookmarks() {
+    for selection in [
+        "namespaces/kube-system/configmaps?",
+        "namespaces/kube-system/configmaps?fieldSelector=metadata.name%3Da&",
+        "configmaps?fieldSelector=metadata.namespace%3Dkube-system&",
+        "configmaps?fieldSelector=metadata.name%3Da&",
+    ] {
+        let server = Server::new().await;
+        let first = make(&server, "first").await;
+        let path = format!("/api/v1/{selection}watch=true&allowWatchBookmarks=true&resourceVersion={first}");
+        let response = server.open(Method::GET, &path, &[], "").await;
+        let mut watch = Watch::of(response.into_body(), std::time::Duration::from_secs(200));
+        let write_others = async {
+            for number in 0..300 {
+                make(&server, &format!("other-{number}")).await;
+                tokio::task::yield_now().await;
+            }
+            server.post("/api/v1/namespaces/default/secrets", &json!({"metadata": {"name": "a"}})).await.ok();
+            let last = server.store.snapshot().revision();
+            server.store.drop_old();
+            server.store.drop_old();
+            server.compact(last).await;
+            server.store.watch_cache().report_progress();
+            last
+        };
+        let (bookmark, last) = tokio::join!(watch.next(), write_others);
+        assert_eq!(bookmark.unwrap()["object"]["metadata"]["resourceVersion"], last.to_string(), "{selection}");
+        server.post("/api/v1/namespaces/kube-system/configmaps", &json!({"metadata": {"name": "a"}})).await.ok();
+        assert_eq!(watch.names(1).await, ["ADDED a"], "{selection}");
+    }
 }

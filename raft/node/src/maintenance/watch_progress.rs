@@ -1,5 +1,5 @@
-//! Watch progress: watchers of resources without events learn the current revision, so that theirs does not fall behind
-//! the compaction floor.
+//! Watch progress: watchers without events learn the current revision if they ask for it, so that their clients can resume
+//! after a compaction.
 //!
 //! The same task trims old events from memory.
 
@@ -12,8 +12,9 @@ use tokio::time::Instant;
 use crate::state::applied::AppliedState;
 use crate::state::reader::StateReader;
 
-/// How long a watcher may lag behind the store's revision.
-const WAKE_EVERY: Duration = Duration::from_millis(500);
+/// How long a watcher may lag behind the store's revision. Each report costs a message for each watch of `trireme.v1`.
+/// kubeadm gives etcd the same interval.
+const WAKE_EVERY: Duration = Duration::from_secs(5);
 /// Events stay in memory for at least this long, and at most twice as long, when there is room for them. A watch resumes from
 /// its last bookmark, which is up to a minute old.
 const TRIM_EVERY: Duration = Duration::from_secs(75);
@@ -25,7 +26,7 @@ pub(crate) async fn run(reader: Arc<StateReader>, mut applied: watch::Receiver<A
     let mut trimmed = Instant::now();
     while applied.changed().await.is_ok() {
         ticks.tick().await;
-        reader.wake_all();
+        reader.report_progress();
         if trimmed.elapsed() >= TRIM_EVERY {
             reader.drop_old();
             trimmed = Instant::now();

@@ -86,9 +86,9 @@ impl StateReader {
         Some(self.history.0.read().clone()?)
     }
 
-    /// Wakes all watchers, also those of resources without events, so that they learn the current revision.
-    pub(crate) fn wake_all(&self) {
-        self.watch_cache.wake_all();
+    /// Wakes the watchers that asked to learn the current revision.
+    pub(crate) fn report_progress(&self) {
+        self.watch_cache.report_progress();
     }
 
     /// Drops events from memory that were there at the last call already.

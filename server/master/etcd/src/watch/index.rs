@@ -1,10 +1,10 @@
-//! The index of synced watches: finds those that match an event, by key, by prefix, or by checking each range.
+//! The index of synced watches: finds those that match an event, by key or by the common prefix of their keys.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raft_state::{KeyRange, RangeEnd, Revision};
+use raft_state::Revision;
 
 use super::watcher::Watcher;
 
@@ -23,20 +23,18 @@ pub(super) struct Index {
     keys: HashMap<Bytes, Watchers>,
     /// By length and prefix: there are few different lengths.
     prefixes: BTreeMap<usize, HashMap<Bytes, Watchers>>,
-    ranges: Watchers,
 }
 
 impl Index {
     pub(super) fn is_empty(&self) -> bool {
-        self.keys.is_empty() && self.prefixes.is_empty() && self.ranges.is_empty()
+        self.keys.is_empty() && self.prefixes.is_empty()
     }
 
     pub(super) fn insert(&mut self, watcher: Arc<Watcher>, from: Revision) {
-        let watchers = match range_kind(&watcher.keys) {
-            RangeKind::Key(key) => self.keys.entry(key).or_default(),
-            RangeKind::Prefix(prefix) => self.prefixes.entry(prefix.len()).or_default().entry(prefix).or_default(),
-            RangeKind::Range => &mut self.ranges,
-        };
+        let prefix = watcher.prefix();
+        let by_prefix =
+            if watcher.keys.is_single() { &mut self.keys } else { self.prefixes.entry(prefix.len()).or_default() };
+        let watchers = by_prefix.entry(prefix).or_default();
         watchers.insert(watcher.serial, IndexedWatcher { watcher, from });
     }
 
@@ -45,23 +43,17 @@ impl Index {
             watchers.remove(&watcher.serial);
             watchers.is_empty()
         };
-        match range_kind(&watcher.keys) {
-            RangeKind::Key(key) => {
-                if self.keys.get_mut(&key).is_some_and(leave) {
-                    self.keys.remove(&key);
-                }
+        let prefix = watcher.prefix();
+        if watcher.keys.is_single() {
+            if self.keys.get_mut(&prefix).is_some_and(leave) {
+                self.keys.remove(&prefix);
             }
-            RangeKind::Prefix(prefix) => {
-                let Some(prefixes) = self.prefixes.get_mut(&prefix.len()) else { return };
-                if prefixes.get_mut(&prefix).is_some_and(leave) {
-                    prefixes.remove(&prefix);
-                }
-                if prefixes.is_empty() {
-                    self.prefixes.remove(&prefix.len());
-                }
+        } else if let Some(prefixes) = self.prefixes.get_mut(&prefix.len()) {
+            if prefixes.get_mut(&prefix).is_some_and(leave) {
+                prefixes.remove(&prefix);
             }
-            RangeKind::Range => {
-                leave(&mut self.ranges);
+            if prefixes.is_empty() {
+                self.prefixes.remove(&prefix.len());
             }
         }
     }
@@ -69,7 +61,9 @@ impl Index {
     /// Calls `found` with every watch that matches a key and does not have the revision yet.
     pub(super) fn for_each_match(&self, key: &[u8], revision: Revision, mut found: impl FnMut(&Arc<Watcher>)) {
         let mut visit = |watchers: &Watchers| {
-            for indexed in watchers.values().filter(|indexed| revision >= indexed.from) {
+            for indexed in
+                watchers.values().filter(|indexed| revision >= indexed.from && indexed.watcher.keys.contains(key))
+            {
                 found(&indexed.watcher);
             }
         };
@@ -82,33 +76,12 @@ impl Index {
                 visit(watchers);
             }
         }
-        for indexed in self.ranges.values().filter(|indexed| revision >= indexed.from) {
-            if indexed.watcher.keys.contains(key) {
-                found(&indexed.watcher);
-            }
-        }
     }
 
     /// Removes and returns all watches.
     pub(super) fn drain(&mut self) -> Vec<Arc<Watcher>> {
-        let Self { keys, prefixes, ranges } = std::mem::take(self);
+        let Self { keys, prefixes } = std::mem::take(self);
         let watchers = keys.into_values().chain(prefixes.into_values().flat_map(HashMap::into_values)).flatten();
-        watchers.chain(ranges).map(|(_, indexed)| indexed.watcher).collect()
-    }
-}
-
-enum RangeKind {
-    Key(Bytes),
-    Prefix(Bytes),
-    Range,
-}
-
-fn range_kind(keys: &KeyRange) -> RangeKind {
-    match &keys.end {
-        RangeEnd::Same => RangeKind::Key(keys.start.clone()),
-        // From the lowest key on: all keys.
-        RangeEnd::Last if keys.start[..] <= [0][..] => RangeKind::Prefix(Bytes::new()),
-        _ if KeyRange::prefix(keys.start.clone()).end == keys.end => RangeKind::Prefix(keys.start.clone()),
-        _ => RangeKind::Range,
+        watchers.map(|(_, indexed)| indexed.watcher).collect()
     }
 }

@@ -27,7 +27,7 @@ use crate::{account, status, txn};
 const MESSAGE_BYTES: usize = 1 << 20;
 /// Events read from a cursor at a time.
 const EVENTS_MAX: usize = 1000;
-/// Between two progress messages of a watch without events.
+/// The least time before a message without events.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 /// The prefix of Kubernetes objects.
 const REGISTRY: &[u8] = b"/registry/";
@@ -155,6 +155,7 @@ impl v1::store_server::Store for Service {
             .watch(&prefix, after)
             .and_then(|cursor| api_rest::quorum::until_lost(&*self.store, cursor))
             .map_err(|error| status::from_watch_error(&error))?;
+        cursor.enable_progress();
         cursor.limit_disk_reads(Arc::new(account.clone()));
         let begin = v1::WatchResponse { events: Vec::new(), progress: after };
         let watch = Watch {
