@@ -93,10 +93,7 @@ impl Account {
     /// When the connection has too much open.
     pub fn open(&self, bytes: usize) -> Result<Reservation, NoRoom> {
         self.pool().close_leaks();
-        self.try_reserve(Stage::Open, bytes).ok_or_else(|| {
-            self.pool().has_refused_watch.store(true, Relaxed);
-            NoRoom::Busy
-        })
+        self.try_reserve(Stage::Open, bytes).ok_or_else(|| self.pool().refuse())
     }
 
     /// Reserves without waiting.
@@ -112,7 +109,7 @@ impl Account {
 
     fn refuse(&self) -> NoRoom {
         self.pool().was_short.store(true, Relaxed);
-        NoRoom::Busy
+        self.pool().refuse()
     }
 
     /// Reserves for a request that can still be refused. It waits for at most half of the time to the deadline.
@@ -174,9 +171,9 @@ impl Reservation {
         let change = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
         let Account { connection, tenant } = &self.account;
         let held = connection.usage[self.stage].fetch_add(change, SeqCst);
-        let if_modest = |bytes| if bytes <= self.stage.modest_bytes_max() { bytes } else { 0 };
-        let modest_change = if_modest(held.wrapping_add(change)).wrapping_sub(if_modest(held));
-        connection.pool.modest_usage[self.stage].fetch_add(modest_change, SeqCst);
+        if held == 0 || held.wrapping_add(change) == 0 {
+            connection.pool.holders[self.stage as usize].fetch_add(if held == 0 { 1 } else { -1 }, Relaxed);
+        }
         if let Some(tenant) = tenant {
             tenant.usage[self.stage].fetch_add(change, SeqCst);
         }
@@ -193,8 +190,7 @@ impl Reservation {
     /// # Errors
     /// When there is no room. The size is then unchanged.
     pub fn try_grow_to(&mut self, bytes: usize) -> Result<(), NoRoom> {
-        let held = || self.account.connection.usage.of(self.stage) + bytes - self.bytes;
-        if !self.account.admits(self.stage, self.bytes, bytes) && held() > self.account.equal_part() {
+        if !self.account.admits(self.stage, self.bytes, bytes) {
             return Err(self.account.refuse());
         }
         self.resize(bytes.max(self.bytes));

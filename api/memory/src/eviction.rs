@@ -8,10 +8,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use planted_bugs::planted;
 use tokio::time::Instant;
 
 use crate::connection::Connection;
-use crate::{Pool, Shortage, Stage};
+use crate::{NoRoom, Pool, Stage};
 
 /// A response that has been read for less than this keeps few replaced versions.
 const SLOW_TIME: Duration = Duration::from_secs(2);
@@ -33,20 +34,31 @@ pub enum HeapLevel {
     Critical,
 }
 
+/// The client that held most when memory was last short.
+#[derive(Clone, Debug)]
+pub struct Shortage {
+    /// Its user and address.
+    pub client: String,
+    /// What its connections held.
+    pub bytes: usize,
+    at: Instant,
+}
+
 impl Pool {
     /// The latest shortage, if that was in the last minutes.
     pub fn shortage(&self) -> Option<Shortage> {
-        self.shortage.lock().clone().filter(|shortage| shortage.at.elapsed() < SHOWN_FOR)
+        self.shortages.lock().values().filter(|it| it.at.elapsed() < SHOWN_FOR).max_by_key(|it| it.at).cloned()
+    }
+
+    pub(crate) fn refuse(&self) -> NoRoom {
+        self.report(|| self.open_connections(), "refusing requests");
+        NoRoom::Busy
     }
 
     /// Closes connections if memory is short. To be called at least once a second.
     pub fn relieve(&self, heap: HeapLevel) {
         self.close_leaks();
-        let was_short = self.was_short.swap(false, Relaxed);
-        if self.has_refused_watch.swap(false, Relaxed) || was_short {
-            self.report(&self.open_connections(), "refusing requests");
-        }
-        if !was_short && !self.has_waiters.load(Relaxed) && heap == HeapLevel::Normal {
+        if !self.was_short.swap(false, Relaxed) && !self.has_waiters.load(Relaxed) && heap == HeapLevel::Normal {
             return;
         }
         let open = self.open_connections();
@@ -74,9 +86,9 @@ impl Pool {
     /// Keeps what is open from taking all of the pool, or of the file descriptors.
     pub(crate) fn close_leaks(&self) {
         let Some(_evicting) = self.evicting.try_lock() else { return };
-        self.trim(self.open_bytes(), self.open_bytes_max.load(Relaxed), |it| it.usage.of(Stage::Open));
+        self.trim(self.open_bytes(), self.size().open_bytes_max, |it| it.usage.of(Stage::Open));
         let count = self.connections.lock().len();
-        self.trim(count, self.connections_max.load(Relaxed), |_| 1);
+        self.trim(count, self.size().connections_max, |_| 1);
     }
 
     /// Above seven eighths of a limit, closes connections down to three quarters. A single connection is refused before that.
@@ -100,7 +112,7 @@ impl Pool {
         }
         let mut groups: Vec<_> = groups.into_values().collect();
         groups.sort_by_cached_key(|group| Reverse(group.iter().map(|it| weight(it)).sum::<usize>()));
-        self.report(&groups[0], "closing connections: too many connections or watches are open");
+        self.report(|| groups[0].clone(), "closing connections: too many connections or watches are open");
 
         for mut group in groups {
             let mut by_address = HashMap::<_, usize>::new();
@@ -110,7 +122,8 @@ impl Pool {
             group.reverse();
             group.rotate_left(newest);
             group.sort_by_cached_key(|it| {
-                (Reverse(by_address[&it.address].ilog10()), it.requests.load(Relaxed) > LEAKED_REQUESTS_MAX)
+                let is_in_use = it.requests.load(Relaxed) > LEAKED_REQUESTS_MAX && !planted!(BusyConnectionEvicted);
+                (Reverse(by_address[&it.address].ilog10()), is_in_use)
             });
             for connection in group {
                 if used <= limit / 4 * 3 {
@@ -131,28 +144,24 @@ impl Pool {
     }
 
     fn close(&self, connections: &[Arc<Connection>], action: &'static str) {
-        self.report(connections, action);
+        self.report(|| connections.to_vec(), action);
         connections.iter().for_each(|it| it.eviction.cancel());
     }
 
     /// Names the client that holds most on these connections.
-    fn report(&self, connections: &[Arc<Connection>], action: &'static str) {
+    fn report(&self, connections: impl FnOnce() -> Vec<Arc<Connection>>, action: &'static str) {
+        let mut shortages = self.shortages.lock();
+        if shortages.get(action).is_some_and(|it| it.at.elapsed() < LOG_EVERY) {
+            return;
+        }
         let mut clients = HashMap::<_, (usize, usize)>::new();
-        for connection in connections {
+        for connection in connections() {
             let (bytes, count) = clients.entry(connection.client()).or_default();
             *bytes += connection.usage.total();
             *count += 1;
         }
         let Some((client, (bytes, connections))) = clients.into_iter().max_by_key(|(_, held)| *held) else { return };
-        let mut last = self.shortage.lock();
-        if last.as_ref().is_none_or(|it| it.action != action || it.at.elapsed() >= LOG_EVERY) {
-            tracing::warn!(
-                client,
-                bytes,
-                connections,
-                "memory for clients is short, and this one holds most: {action}"
-            );
-            *last = Some(Shortage { client, bytes, action, at: Instant::now() });
-        }
+        tracing::warn!(client, bytes, connections, "memory for clients is short, and this one holds most: {action}");
+        shortages.insert(action, Shortage { client, bytes, at: Instant::now() });
     }
 }

@@ -2,20 +2,16 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
-use tokio::time::Instant;
 
 use crate::connection::Connection;
 use crate::usage::Usage;
-use crate::{Account, Reservation, Stage};
-
-/// The size of a pool until its master's memory is known: that of a master with 16 GiB.
-const DEFAULT_BYTES: usize = 4 << 30;
+use crate::{Account, Reservation, Shortage, Stage};
 
 /// The limits of a pool.
 #[derive(Clone, Copy, Debug)]
@@ -37,23 +33,19 @@ impl PoolSize {
     }
 }
 
+impl Default for PoolSize {
+    /// The size until a master's memory is known: that of a master with 16 GiB.
+    fn default() -> Self {
+        Self::of(4 << 30)
+    }
+}
+
 /// The connections of one identity, which share a limit.
 pub struct Tenant {
     pub(crate) usage: Usage,
     pub(crate) is_node: bool,
     /// Its open requests and watches, which the Kubernetes API counts and limits.
     pub open_requests: AtomicUsize,
-}
-
-/// The client that held most when memory was last short.
-#[derive(Clone, Debug)]
-pub struct Shortage {
-    /// Its user and address.
-    pub client: String,
-    /// What its connections held.
-    pub bytes: usize,
-    pub(crate) action: &'static str,
-    pub(crate) at: Instant,
 }
 
 struct Waiter {
@@ -64,14 +56,12 @@ struct Waiter {
 }
 
 /// The memory of all clients of one process.
+#[derive(Default)]
 pub struct Pool {
     pub(crate) usage: Usage,
-    /// The part of the data and work that modest connections hold.
-    pub(crate) modest_usage: Usage,
-    nominal_bytes: AtomicUsize,
-    capacity_bytes: AtomicUsize,
-    pub(crate) open_bytes_max: AtomicUsize,
-    pub(crate) connections_max: AtomicUsize,
+    /// The connections that hold data or work, by stage. Threads that race can take a count below zero for a moment.
+    pub(crate) holders: [AtomicIsize; 3],
+    size: RwLock<PoolSize>,
     /// The clients' connections, oldest first.
     pub(crate) connections: Mutex<BTreeMap<u64, Weak<Connection>>>,
     pub(crate) next_connection: AtomicU64,
@@ -81,53 +71,31 @@ pub struct Pool {
     pub(crate) has_waiters: AtomicBool,
     /// Whether a request was refused, or held up by readers, since the last [`Pool::relieve`].
     pub(crate) was_short: AtomicBool,
-    /// The same for a refused watch, which stalled readers do not cause.
-    pub(crate) has_refused_watch: AtomicBool,
     /// Held while connections are chosen for closing.
     pub(crate) evicting: Mutex<()>,
-    pub(crate) shortage: Mutex<Option<Shortage>>,
-}
-
-impl Default for Pool {
-    fn default() -> Self {
-        Self {
-            usage: Usage::default(),
-            modest_usage: Usage::default(),
-            nominal_bytes: DEFAULT_BYTES.into(),
-            capacity_bytes: DEFAULT_BYTES.into(),
-            open_bytes_max: DEFAULT_BYTES.into(),
-            connections_max: usize::MAX.into(),
-            connections: Mutex::default(),
-            next_connection: 0.into(),
-            tenants: Mutex::default(),
-            waiters: Mutex::default(),
-            has_waiters: false.into(),
-            was_short: false.into(),
-            has_refused_watch: false.into(),
-            evicting: Mutex::default(),
-            shortage: Mutex::default(),
-        }
-    }
+    /// The latest report of each action.
+    pub(crate) shortages: Mutex<HashMap<&'static str, Shortage>>,
 }
 
 impl Pool {
     /// Sets the limits.
     pub fn resize(&self, size: PoolSize) {
-        self.nominal_bytes.store(size.nominal_bytes, Relaxed);
-        self.capacity_bytes.store(size.capacity_bytes, SeqCst);
-        self.open_bytes_max.store(size.open_bytes_max, Relaxed);
-        self.connections_max.store(size.connections_max, Relaxed);
+        *self.size.write() = size;
         self.grant();
+    }
+
+    pub(crate) fn size(&self) -> PoolSize {
+        *self.size.read()
     }
 
     /// The size beside a full store.
     pub fn nominal_bytes(&self) -> usize {
-        self.nominal_bytes.load(Relaxed)
+        self.size().nominal_bytes
     }
 
     /// What clients may hold now.
     pub fn capacity_bytes(&self) -> usize {
-        self.capacity_bytes.load(SeqCst)
+        self.size().capacity_bytes
     }
 
     /// The sum of all reservations.
@@ -178,7 +146,7 @@ impl Pool {
             self.has_waiters.store(true, SeqCst);
         }
         // Memory may have been released since the caller looked.
-        if account.fits(stage, 0, bytes) {
+        if account.admits_estimate(stage, 0, bytes) {
             self.grant();
         }
         grant
@@ -192,7 +160,7 @@ impl Pool {
         let mut grants = Vec::new();
         {
             let mut waiters = self.waiters.lock();
-            let leaves = |it: &mut Waiter| it.granted.is_closed() || it.account.fits(it.stage, 0, it.bytes);
+            let leaves = |it: &mut Waiter| it.granted.is_closed() || it.account.admits_estimate(it.stage, 0, it.bytes);
             for Waiter { account, stage, bytes, granted } in waiters.extract_if(.., leaves) {
                 grants.push((account.count(stage, if granted.is_closed() { 0 } else { bytes }), granted));
             }

@@ -37,14 +37,11 @@ const CACHE_BYTES_MIN: u64 = 16 << 20;
 const PRESSURE_CACHE_DIVISOR: u64 = 8;
 /// Idle connections are closed only for a shortage that lasts this long: stalled readers go first, and bursts end.
 const LASTING_SHORTAGE: Duration = Duration::from_secs(30);
-/// The same while the heap is critical.
-const LASTING_CRITICAL_SHORTAGE: Duration = Duration::from_secs(1);
 
 /// The recent capacities of the pool of requests.
 #[derive(Default)]
 struct RecentCapacity {
     samples: VecDeque<(Instant, usize)>,
-    critical_since: Option<Instant>,
 }
 
 impl RecentCapacity {
@@ -52,8 +49,8 @@ impl RecentCapacity {
     fn lasting(&mut self, now: Instant, bytes: usize, heap: HeapLevel) -> usize {
         self.samples.push_back((now, bytes));
         self.samples.retain(|(at, _)| now - *at < LASTING_SHORTAGE);
-        self.critical_since = (heap == HeapLevel::Critical).then(|| self.critical_since.unwrap_or(now));
-        if self.critical_since.is_some_and(|since| now - since >= LASTING_CRITICAL_SHORTAGE) {
+        // A leak whose cost is underestimated takes the rest of the memory in less than a second.
+        if heap == HeapLevel::Critical {
             return bytes;
         }
         self.samples.iter().fold(0, |most, (_, bytes)| most.max(*bytes))
@@ -220,7 +217,7 @@ mod tests {
         let start = Instant::now();
         let mut recent = RecentCapacity::default();
         for (second, capacity, heap, expected) in
-            [(0, 90, Normal, 90), (5, 20, High, 90), (6, 10, Critical, 90), (8, 10, Critical, 10), (31, 15, High, 20)]
+            [(0, 90, Normal, 90), (5, 20, High, 90), (6, 10, Critical, 10), (8, 10, High, 90), (31, 15, High, 20)]
         {
             assert_eq!(recent.lasting(start + Duration::from_secs(second), capacity, heap), expected, "at {second} s");
         }
