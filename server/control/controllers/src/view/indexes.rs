@@ -11,17 +11,22 @@ use api_kinds::apps::replica_set::REPLICA_SET;
 use api_kinds::apps::stateful_set::STATEFUL_SET;
 use api_kinds::core::replication_controller::REPLICATION_CONTROLLER;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
-use api_types::View;
 use api_types::autoscaling::HorizontalPodAutoscaler;
 use api_types::core::{Node, PersistentVolume, PersistentVolumeClaim, ResourceQuota, Service};
 use api_types::resource::{ResourceClaim, ResourceSlice};
 use api_types::storage::VolumeAttachment;
+use api_types::{ConditionStatus, View};
 
 use crate::Key;
 use crate::objects::{Meta, NodeExt, Pod, VolumeOrClaim, service, storage};
 
 /// The built-in kinds that an autoscaler can scale.
 pub(crate) static SCALABLE: [&Kind; 4] = [&DEPLOYMENT, &REPLICA_SET, &STATEFUL_SET, &REPLICATION_CONTROLLER];
+
+/// The label of nodes that do not count for the health of their zone.
+const EXCLUDED_FROM_ZONE: &str = "node.kubernetes.io/exclude-disruption";
+/// The labels of a Helm chart's role. The store's budget does not count their index, so this bounds it.
+const ROLE_LABELS_MAX: usize = 10;
 
 /// A set of objects that a controller looks up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,12 +71,23 @@ pub enum Index {
     OrphanReplicaSets(String),
     /// The ClusterRoles that may have an `aggregationRule`: the word occurs in them.
     AggregatingRoles,
+    /// The ClusterRoles that have a label with this key, and few others.
+    RolesWithLabel(String),
+    /// The ClusterRoles with too many labels for that.
+    RolesWithManyLabels,
     /// The ResourceQuotas with a `count/` limit, which may name a custom kind.
     CountingQuotas,
     /// The Services with the topology mode Auto.
     TopologyAwareServices,
     /// The nodes whose condition Ready is False or Unknown.
     UnreadyNodes,
+    /// The ready or the other nodes that count for the health of a zone, or of all zones.
+    ZoneNodes {
+        /// The failure domain.
+        zone: Option<String>,
+        /// Whether their condition Ready is True.
+        is_ready: bool,
+    },
     /// The pods that have succeeded or failed, and are not being deleted.
     FinishedPods,
     /// The pods of a node that ask for a failover, and that still wait for the node: to end, or to be removed.
@@ -144,7 +160,7 @@ pub(super) fn of_object(kind: &Kind, key: &Key, object: &Value) -> Vec<Index> {
         "ResourceQuota" if ResourceQuota::of(object).spec().hard().keys().any(|name| name.starts_with("count/")) => {
             vec![Index::CountingQuotas]
         }
-        "Node" if Node::of(object).is_unready() => vec![Index::UnreadyNodes],
+        "Node" => of_node(Node::of(object)),
         _ => Vec::new(),
     }
 }
@@ -162,6 +178,23 @@ pub(super) fn of_metadata(kind: &Kind, meta: &Meta) -> Vec<Index> {
     }
     let name = meta.labels.get(service::SERVICE_NAME);
     name.map(|name| Index::OrphanSlices(Key::new(&meta.namespace, name))).into_iter().collect()
+}
+
+/// The indexes that list a ClusterRole by its labels.
+pub(super) fn of_role(meta: &Meta) -> Vec<Index> {
+    if meta.labels.iter().count() > ROLE_LABELS_MAX {
+        return vec![Index::RolesWithManyLabels];
+    }
+    meta.labels.iter().map(|(key, _)| Index::RolesWithLabel(key.to_owned())).collect()
+}
+
+fn of_node(node: &Node) -> Vec<Index> {
+    let mut indexes = Vec::from_iter(node.is_unready().then_some(Index::UnreadyNodes));
+    if !node.metadata().labels().contains_key(EXCLUDED_FROM_ZONE) {
+        let is_ready = node.readiness() == Some(ConditionStatus::True);
+        indexes.extend([None, Some(node.failure_domain())].map(|zone| Index::ZoneNodes { zone, is_ready }));
+    }
+    indexes
 }
 
 fn of_volume(volume: &PersistentVolume) -> Vec<Index> {

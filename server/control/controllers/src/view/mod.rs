@@ -99,6 +99,10 @@ pub struct View {
     dependents: Groups<String, ObjectRef, Option<Arc<Pod>>>,
 }
 
+fn read_meta(entry: &Entry) -> Option<Arc<Meta>> {
+    contain(Part::View, || Meta::read_bytes(&entry.value(), entry.mod_revision)).ok()?.map(Arc::new)
+}
+
 impl View {
     /// The view of a snapshot.
     pub fn new(snapshot: &Snapshot, ca_pem: String) -> Self {
@@ -109,7 +113,7 @@ impl View {
             view.load(kind);
         }
         for (key, entry) in view.entries(&CLUSTER_ROLE, "") {
-            view.index_role(&key, Some(&entry));
+            view.index_role(&key, None, read_meta(&entry).as_deref(), &entry);
         }
         view
     }
@@ -167,19 +171,16 @@ impl View {
     pub fn apply(&mut self, event: &Event) -> Option<Change> {
         let object_ref = self.locate(&event.entry.key)?;
         self.revision = self.revision.max(event.revision);
-        let read = |entry: &Entry| {
-            contain(Part::View, || Meta::read_bytes(&entry.value(), entry.mod_revision)).ok()?.map(Arc::new)
-        };
         let (old_meta, old_object) = self.cached(&object_ref);
         let pods = self.update_object(&object_ref, event);
-        let (kind, key) = (object_ref.0.kind(), &object_ref.1);
-        if kind.is(&CLUSTER_ROLE) {
-            self.index_role(key, (!event.deleted).then_some(&*event.entry));
-        }
         let (new_meta, new_object) = self.cached(&object_ref);
         let [old_of_pod, new_of_pod] = pods.each_ref().map(|pod| pod.as_ref().map(|pod| pod.meta.clone()));
-        let old = old_of_pod.or(old_meta).or_else(|| event.previous.as_deref().and_then(read));
-        let new = if event.deleted { None } else { new_of_pod.or(new_meta).or_else(|| read(&event.entry)) };
+        let old = old_of_pod.or(old_meta).or_else(|| event.previous.as_deref().and_then(read_meta));
+        let new = if event.deleted { None } else { new_of_pod.or(new_meta).or_else(|| read_meta(&event.entry)) };
+        let kind = object_ref.0.kind();
+        if kind.is(&CLUSTER_ROLE) {
+            self.index_role(&object_ref.1, old.as_deref(), new.as_deref(), &event.entry);
+        }
         let objects = [old_object, new_object];
         Some(Change { kind, key: object_ref.1, old, new, pods, objects })
     }
@@ -309,10 +310,13 @@ impl View {
         self.decoding_panic(kind, key).is_some() || self.meta(kind, key).is_some_and(has_unreadable_dependent)
     }
 
-    /// Keeps [`Index::AggregatingRoles`], from the stored bytes: ClusterRoles are not cached.
-    fn index_role(&mut self, key: &Key, entry: Option<&Entry>) {
+    /// Keeps the indexes of ClusterRoles, which are not cached.
+    fn index_role(&mut self, key: &Key, old: Option<&Meta>, new: Option<&Meta>, entry: &Entry) {
+        self.indexes.remove(old.map(indexes::of_role).unwrap_or_default(), key);
+        self.indexes.insert(new.map(indexes::of_role).unwrap_or_default(), key);
+
         let word = ClusterRole::AGGREGATION_RULE.name().as_bytes();
-        if entry.is_some_and(|entry| memchr::memmem::find(&entry.value(), word).is_some()) {
+        if new.is_some() && memchr::memmem::find(&entry.value(), word).is_some() {
             self.indexes.insert(vec![Index::AggregatingRoles], key);
         } else {
             self.indexes.remove(vec![Index::AggregatingRoles], key);

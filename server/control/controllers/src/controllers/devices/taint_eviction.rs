@@ -4,7 +4,7 @@ use api_kinds::pod::POD;
 use api_kinds::resource::claim::RESOURCE_CLAIM;
 use api_kinds::resource::slice::RESOURCE_SLICE;
 use api_types::resource::{
-    DeviceRequestAllocationResult, DeviceTaint, DeviceTaintEffect, DeviceTaintRule, ResourceClaim, ResourceSlice,
+    DeviceRequestAllocationResult, DeviceTaint, DeviceTaintEffect, DeviceTaintRule, ResourceSlice,
 };
 
 use super::taints;
@@ -18,7 +18,7 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     let claims: Vec<&Key> = if change.is(&RESOURCE_CLAIM) {
         vec![&change.key]
     } else if change.differs(DeviceTaintRule::spec) {
-        view.all::<ResourceClaim>("").map(|(key, _)| key).collect()
+        change.both_of::<DeviceTaintRule>().flat_map(|rule| taints::candidate_claims(view, rule)).collect()
     } else if change.is(&RESOURCE_SLICE) {
         let driver = change.both_of::<ResourceSlice>().last().map(|slice| slice.spec().driver().to_owned());
         let tainted = driver.filter(|driver| view.count(&Index::TaintedSlices(driver.clone())) > 0);

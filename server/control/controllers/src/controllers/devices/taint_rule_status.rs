@@ -59,7 +59,9 @@ fn selected<'a>(
     view: &'a View,
     rule: &'a DeviceTaintRule,
 ) -> impl Iterator<Item = (&'a Key, &'a DeviceRequestAllocationResult)> {
-    view.all::<ResourceClaim>("")
+    taints::candidate_claims(view, rule)
+        .into_iter()
+        .filter_map(move |key| Some((key, view.body::<ResourceClaim>(key)?)))
         .flat_map(|(key, claim)| taints::allocated(claim).iter().map(move |device| (key, device)))
         .filter(move |(_, device)| taints::selects(rule, taints::id(device)))
 }

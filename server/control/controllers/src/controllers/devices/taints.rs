@@ -23,6 +23,14 @@ pub(super) fn selects(rule: &DeviceTaintRule, device: [&str; 3]) -> bool {
     selector.is_present() && wanted.into_iter().zip(device).all(|(wanted, own)| wanted.is_empty() || wanted == own)
 }
 
+/// The claims whose devices a rule may select: those of its driver, if it names one.
+pub(super) fn candidate_claims<'a>(view: &'a View, rule: &DeviceTaintRule) -> Vec<&'a Key> {
+    match rule.spec().device_selector().driver() {
+        "" => view.all::<ResourceClaim>("").map(|(key, _)| key).collect(),
+        driver => view.keys(Index::ClaimsOfDriver(driver.to_owned())).collect(),
+    }
+}
+
 /// All taints of an allocated device.
 pub(super) fn of<'a>(
     view: &'a View,

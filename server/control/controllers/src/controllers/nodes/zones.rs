@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use api_types::core::{Node, Taint};
-use api_types::{ConditionStatus, typed};
+use api_types::typed;
 
 use super::taints;
 use crate::objects::{NodeExt, Object};
@@ -15,19 +15,23 @@ pub(crate) static CONTROLLER: Controller = Controller::new("node-zones-controlle
 
 /// The longest pause between two evictions, a year: a smaller rate must not overflow a time.
 const INTERVAL_MAX_US: f64 = 365.0 * 86_400.0 * 1e6;
-/// The label of nodes that do not count for the health of their zone.
-const EXCLUDED: &str = "node.kubernetes.io/exclude-disruption";
 
 /// When, by the steady clock, a node of each zone was tainted last.
 type LastTainted = BTreeMap<String, i64>;
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 struct Health {
     ready: usize,
     unready: usize,
 }
 
 impl Health {
+    /// The health of a zone, or of all zones.
+    fn of(view: &View, zone: Option<&str>) -> Self {
+        let count = |is_ready| view.count(&Index::ZoneNodes { zone: zone.map(str::to_owned), is_ready });
+        Self { ready: count(true), unready: count(false) }
+    }
+
     /// The pause between two evictions; `None` when there are none. A zone that is down entirely is left at the normal rate.
     fn interval_us(self, settings: &NodeSettings) -> Option<i64> {
         let size = self.ready + self.unready;
@@ -56,18 +60,18 @@ fn reconcile(view: &View, _: &Key, now: &Now) -> Plan {
     if unready.is_empty() {
         return plan;
     }
-    let zones = health(view);
+    let cluster = Health::of(view, None);
     let is_tainted = |node: &Object<'_, Node>| node.spec().taints().iter().any(taints::is_eviction);
     let (tainted, waiting): (Vec<_>, Vec<_>) = unready.into_iter().partition(is_tainted);
     let set_taints = |node: Object<'_, Node>, taints: Vec<Taint>| node.patch(typed!(Node { spec: { taints } }));
-    if !zones.is_empty() && zones.values().all(|zone| zone.ready == 0) {
+    if cluster.ready == 0 && cluster.unready > 0 {
         // The masters are cut off, and pods would have nowhere to go.
         return Plan::of(tainted.into_iter().map(|node| set_taints(node, taints::wanted(&node, false, now.wall_us))));
     }
     let mut last = now.recall::<LastTainted>().cloned().unwrap_or_default();
     for node in waiting {
         let zone = node.failure_domain();
-        let Some(interval_us) = zones.get(&zone).copied().unwrap_or_default().interval_us(&view.node_settings) else {
+        let Some(interval_us) = Health::of(view, Some(&zone)).interval_us(&view.node_settings) else {
             continue;
         };
         let wait_us = last.get(&zone).map_or(0, |last_us| last_us + interval_us - now.steady_us);
@@ -81,16 +85,4 @@ fn reconcile(view: &View, _: &Key, now: &Now) -> Plan {
     }
     plan.remember(last);
     plan
-}
-
-fn health(view: &View) -> BTreeMap<String, Health> {
-    let mut zones: BTreeMap<String, Health> = BTreeMap::new();
-    for (_, node) in view.all::<Node>("").filter(|(_, node)| !node.metadata().labels().contains_key(EXCLUDED)) {
-        let zone = zones.entry(node.failure_domain()).or_default();
-        match node.readiness() {
-            Some(ConditionStatus::True) => zone.ready += 1,
-            _ => zone.unready += 1,
-        }
-    }
-    zones
 }
