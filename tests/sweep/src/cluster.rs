@@ -1,6 +1,6 @@
 //! The cluster of a case: the API and the manager over a store of one process, in one thread and in virtual time.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use cpu_time::ThreadTime;
 use http::{HeaderValue, Request};
 use http_body_util::BodyExt;
 use raft_state::store::{BoxFuture, Store};
-use server_manager::{Options, Runtime, SchedulerOptions};
+use server_manager::{Metrics, Options, Runtime, SchedulerOptions};
 use tests_solo::{Solo, TestKeyring};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -118,7 +118,10 @@ impl TokenKeys for OpenTokens {
 pub(crate) struct Cluster {
     runtime: tokio::runtime::Runtime,
     router: Router,
-    store: Arc<dyn Store>,
+    pub(crate) store: Arc<dyn Store>,
+    /// etcd's API, started by the cases that use it.
+    pub(crate) etcd: OnceCell<Arc<server_etcd::EtcdApi>>,
+    pub(crate) metrics: Arc<Metrics>,
     started: tokio::time::Instant,
     findings: Vec<String>,
     _stop: watch::Sender<bool>,
@@ -127,7 +130,7 @@ pub(crate) struct Cluster {
 pub(crate) struct Answer {
     pub(crate) code: u16,
     pub(crate) cost: Duration,
-    body: Bytes,
+    pub(crate) body: Bytes,
 }
 
 impl Cluster {
@@ -153,9 +156,11 @@ impl Cluster {
             scheduler: SchedulerOptions::default(),
             metrics: Arc::default(),
         };
+        let metrics = options.metrics.clone();
         runtime.spawn(server_manager::run(options, stop.subscribe()));
         let started = runtime.block_on(async { tokio::time::Instant::now() });
-        let mut cluster = Self { runtime, router, store, started, findings: Vec::new(), _stop: stop };
+        let mut cluster =
+            Self { runtime, router, store, metrics, started, etcd: OnceCell::new(), findings: Vec::new(), _stop: stop };
         DRAWS.set(0);
         for fixture in seeds::fixtures() {
             cluster.create(&seeds::collection_of(&fixture), &fixture);
@@ -164,7 +169,7 @@ impl Cluster {
         cluster
     }
 
-    fn block_on<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    pub(crate) fn block_on<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         START.set(Some(self.started));
         catch_unwind(AssertUnwindSafe(|| self.runtime.block_on(work))).ok()
     }
@@ -185,9 +190,18 @@ impl Cluster {
         }
     }
 
+    /// Deletes an object that exists, without a grace period.
+    pub(crate) fn delete(&mut self, path: &str) {
+        let answer = self.send("DELETE", &format!("{path}?gracePeriodSeconds=0"), &[], "");
+        if answer.code >= 300 {
+            self.findings.push(format!("a deletion is refused: {:.400}", String::from_utf8_lossy(&answer.body)));
+        }
+    }
+
     /// Opens a watch, and reads it as long as the cluster lives.
     pub(crate) fn watch(&mut self, collection: &str) {
-        let request = Request::get(format!("{collection}?watch=1")).extension(administrator());
+        let separator = if collection.contains('?') { '&' } else { '?' };
+        let request = Request::get(format!("{collection}{separator}watch=1")).extension(administrator());
         let request = request.body(Body::empty()).expect("a request");
         match self.block_on(self.router.clone().oneshot(request)) {
             Some(Ok(response)) if response.status() == 200 => drop(self.runtime.spawn(response.into_body().collect())),

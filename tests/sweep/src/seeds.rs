@@ -49,6 +49,12 @@ pub(crate) fn fixtures() -> impl Iterator<Item = Value> {
     lines(include_str!("../fixtures.jsonl"))
 }
 
+/// The first valid object of a kind.
+pub(crate) fn example(kind: &str) -> Value {
+    let mentions = include_str!("../seeds.jsonl").lines().filter(|line| line.contains(kind)).flat_map(lines);
+    mentions.map(|line| line["object"].clone()).find(|object| object["kind"] == kind).expect("a seed of the kind")
+}
+
 /// The path at which an object of a built-in kind is created.
 pub(crate) fn collection_of(object: &Value) -> String {
     let version = text(object, "apiVersion");

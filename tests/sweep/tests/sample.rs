@@ -25,6 +25,6 @@ fn ten_times_the_items_cost_about_ten_times() {
 
 #[test]
 fn unrelated_objects_do_not_raise_the_cost_of_an_event() {
-    let report = tests_sweep::unrelated::run();
+    let report = tests_sweep::unrelated::run("unrelated_objects_do_not_raise_the_cost_of_an_event");
     assert!(report.is_clean(), "{report}");
 }

@@ -101,7 +101,11 @@ fn lists(target: &Target<'_>) -> Vec<Call> {
     calls.extend(ENCODINGS.map(|(name, accept)| Call { accept, ..list(&format!("list as {name}"), "") }));
     if !seed.definition.is_null() {
         let path = |version| seed.collection.replace("/v1/", &format!("/{version}/"));
-        calls.extend(CONVERTED_VERSIONS.map(|version| Call::get(&format!("list in {version}"), path(version))));
+        for version in CONVERTED_VERSIONS {
+            calls.push(Call::get(&format!("list in {version}"), path(version)));
+            let by_watch = Call::get(&format!("initial events in {version}"), path(version) + "?watch=1");
+            calls.push(Call { reading: Reading::Watching, ..by_watch });
+        }
     }
     calls
 }

@@ -37,13 +37,14 @@ const REFUSALS_MAX: usize = 10 * BATCH;
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(10);
 /// On a slow machine a leak stops growing after this, well before the accident counts as hung.
 const GROWTH_LIMIT: Duration = Duration::from_secs(150);
-/// A watch of `trireme.v1` reports its progress every second. With short keys, the processor would run out before the memory.
-const GRPC_KEY_BYTES: usize = 12_000;
-/// A UUID.
-const KEY_BYTES: usize = 36;
+/// A UUID, and a key whose copies take more than its stream.
+const KEY_BYTES: [usize; 2] = [36, 12_000];
 
-fn watch(api: Api, number: usize) -> Call {
-    let width = if api == Api::Grpc { GRPC_KEY_BYTES } else { KEY_BYTES };
+fn watch(target: &Target<'_>, api: Api, number: usize) -> Call {
+    watch_key(api, number, KEY_BYTES[target.options.draw(&format!("leaked keys of {api:?}"), KEY_BYTES.len())])
+}
+
+fn watch_key(api: Api, number: usize, width: usize) -> Call {
     api.watch(NAMESPACE, &format!("job-{number:x<width$}"))
 }
 
@@ -52,10 +53,10 @@ pub(super) async fn leak_etcd_watches(target: &Target<'_>) -> Result<()> {
     let count = target.memory_bytes() / WATCH_BYTES_MIN;
     let encode = move || {
         let mut requests = Vec::new();
-        (0..count).for_each(|number| requests.extend_from_slice(&watch(Api::Etcd, number).body));
+        (0..count).for_each(|number| requests.extend_from_slice(&watch_key(Api::Etcd, number, KEY_BYTES[0]).body));
         requests
     };
-    let call = Call { body: tokio::task::spawn_blocking(encode).await?.into(), ..watch(Api::Etcd, 0) };
+    let call = Call { body: tokio::task::spawn_blocking(encode).await?.into(), ..watch(target, Api::Etcd, 0) };
     let client = target.dial(User::Admin, Api::Etcd).await?;
     let mut stream = Stream::open(&client, &call).await?;
 
@@ -85,7 +86,7 @@ pub(super) async fn leak_streams(target: &Target<'_>, api: Api) -> Result<()> {
         }
         let client = current.clone();
         drop(current);
-        Ok((Stream::watch(&client, &watch(api, number)).await?, client))
+        Ok((Stream::watch(&client, &watch(target, api, number)).await?, client))
     })
     .await
 }
@@ -94,7 +95,7 @@ pub(super) async fn leak_streams(target: &Target<'_>, api: Api) -> Result<()> {
 pub(super) async fn leak_connections(target: &Target<'_>, api: Api) -> Result<()> {
     leak(target, connection_count(target), async |number| {
         let client = target.dial(User::Admin, api).await?;
-        Ok((Stream::watch(&client, &watch(api, number)).await?, client))
+        Ok((Stream::watch(&client, &watch(target, api, number)).await?, client))
     })
     .await
 }
@@ -119,7 +120,7 @@ pub(super) async fn leak_tenant_watches(target: &Target<'_>) -> Result<()> {
         socket.set_nodelay(true)?;
         // A master takes the protocol from the first bytes, whatever TLS has negotiated.
         let mut socket = target.clients.credentials(User::Tenant).secure(socket).await?;
-        let request = format!("GET {} HTTP/1.1\r\nHost: {address}\r\n\r\n", watch(Api::Rest, number).path);
+        let request = format!("GET {} HTTP/1.1\r\nHost: {address}\r\n\r\n", watch(target, Api::Rest, number).path);
         socket.write_all(request.as_bytes()).await?;
         socket.flush().await?;
 
