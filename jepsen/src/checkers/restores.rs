@@ -1,16 +1,21 @@
-//! Restores: the continuous backup gives the state that a client saw at the chosen revision or time.
+//! Restores: the continuous backup gives the state that a client saw at the chosen revision or time, or refuses.
 
 use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::common::checker::{CheckResult, Checker};
+use crate::common::faults::InjectedFault;
 use crate::common::history::Op;
 use crate::common::record::RoundRecord;
 
 /// How much older than its restore point a restored state may be. Masters note the time of a change when they have applied it,
 /// which a fault may delay.
 const LATENESS_MAX: Duration = Duration::from_secs(1);
+/// How long before and after a clock fault a time may be wrong. Masters read their clock's error once a second, and miss steps below a second.
+const CLOCK_MARGIN: Duration = Duration::from_secs(2);
+/// How far from a clock fault its gap may reach: that margin, and two segments.
+const CLOCK_GAP: Duration = Duration::from_secs(10);
 
 /// The checker.
 pub static CHECKER: Checker =
@@ -37,23 +42,32 @@ fn check(record: &RoundRecord) -> CheckResult {
         }
     }
     if !restores.is_empty() {
-        result.checked = format!("{} restores against {} lists", restores.len(), lists.len());
+        let refused = restores.iter().filter_map(|it| it.result()).filter(|found| found["refused"] == true).count();
+        result.checked =
+            format!("{} restores, {refused} of them refused, against {} lists", restores.len(), lists.len());
     }
     result
 }
 
-/// Whether it has reached the right revision.
+/// Whether it has reached the right revision. After a refusal, that is the revision which `--nearest` gave.
 fn check_point(record: &RoundRecord, lists: &[&Op], restore: &Op, found: &Value) -> Option<String> {
     let has_fault = |names: &[&str]| record.faults.iter().any(|it| names.iter().any(|name| it.nemesis.contains(name)));
     let reached = revision(restore);
-    // A compaction, or a leader of an earlier release, may leave a gap, which the restore must report.
-    let has_gap = found["warnings"].get(0).is_some() && has_fault(&["compact", "upgrade"]);
+    let was_refused = found["refused"] == true;
+    // A compaction, or a leader of an earlier release, may leave a gap.
+    let has_gap = was_refused && has_fault(&["compact", "upgrade"]);
     let is_right = match restore.f {
-        "latest" => reached >= restore.input.as_u64(),
-        "at-revision" => reached == restore.input.as_u64() || (has_gap && reached < restore.input.as_u64()),
-        _ if has_fault(&["clock"]) => true,
+        "uncovered" => was_refused,
+        "latest" => !was_refused && reached >= restore.input.as_u64(),
+        "at-revision" if was_refused => has_gap && reached < restore.input.as_u64(),
+        "at-revision" => reached == restore.input.as_u64(),
         _ => {
             let time = Duration::from_secs_f64(restore.input.as_f64()?);
+            let margin = if was_refused { CLOCK_GAP } else { CLOCK_MARGIN };
+            if record.faults.iter().any(|fault| is_near_wrong_clock(fault, time, margin)) {
+                return None;
+            }
+
             // A master that has restarted knows no times of earlier changes.
             let is_calm = record.faults.iter().all(|it| {
                 it.begun > time + 5 * LATENESS_MAX || it.recovered.is_some_and(|at| at + LATENESS_MAX < time)
@@ -64,7 +78,19 @@ fn check_point(record: &RoundRecord, lists: &[&Op], restore: &Op, found: &Value)
             is_recent && later.is_none_or(|list| reached <= revision(list))
         }
     };
-    (!is_right).then(|| format!("has reached revision {}", found["position"]))
+    let how = if was_refused { "was refused, and with --nearest has" } else { "has" };
+    (!is_right).then(|| format!("{how} reached revision {}", found["position"]))
+}
+
+/// Whether a time is within a margin of a clock fault, or of the times that the wrong clock showed.
+fn is_near_wrong_clock(fault: &InjectedFault, time: Duration, margin: Duration) -> bool {
+    let Some(step_s) = fault.impact.clock_step_s else { return false };
+    let length_s = fault.ended.map_or(f64::INFINITY, |ended| (ended - fault.begun).as_secs_f64());
+    // A drifting clock runs up to a half too fast.
+    let shown_s = if step_s == 0 { length_s * 1.5 } else { length_s };
+    let near_s = -margin.as_secs_f64()..=shown_s + margin.as_secs_f64();
+    let since_s = time.as_secs_f64() - fault.begun.as_secs_f64();
+    near_s.contains(&since_s) || near_s.contains(&(since_s - f64::from(step_s)))
 }
 
 /// A list follows each write, so the content at any revision is that of the list before or after it, unless one has failed.
@@ -83,38 +109,56 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::common::faults::Impact;
     use crate::common::history::End;
 
-    #[test]
-    fn a_wrong_revision_or_content_is_an_anomaly() {
-        let op = |second, f, input: u64, revision: u64, content: u64| {
-            let invoked = Duration::from_secs(second);
-            let end = End::Ok(json!({"position": revision, "content": content}));
-            let key = String::new();
-            Op {
-                process: 0,
-                workload: "restore",
-                f,
-                key,
-                input: input.into(),
-                master: 0,
-                invoked,
-                completed: Some(invoked),
-                end,
-            }
+    /// Judges one restore. Every ten seconds, a list has seen that second as its revision and its content.
+    fn is_accepted(f: &'static str, input: u64, found: Value, faults: &[InjectedFault]) -> bool {
+        let op = |second, f, found| Op {
+            process: 0,
+            workload: "restore",
+            f,
+            key: String::new(),
+            input: input.into(),
+            master: 0,
+            invoked: Duration::from_secs(second),
+            completed: Some(Duration::from_secs(second)),
+            end: End::Ok(found),
         };
-        for (f, input, revision, content, anomalies) in [
-            ("at-revision", 20, 20, 20, 0),
-            ("at-revision", 20, 20, 10, 1),
-            ("at-revision", 20, 10, 10, 1),
-            ("at-time", 25, 24, 20, 0),
-            ("at-time", 25, 10, 10, 1),
-            ("at-time", 15, 30, 30, 1),
-            ("latest", 31, 30, 30, 1),
+        let list = |at: u64| op(at, "list", json!({"position": at, "content": at}));
+        let mut ops: Vec<Op> = (10..100).step_by(10).map(list).collect();
+        ops.push(op(100, f, found));
+        check(&RoundRecord { ops, faults: faults.to_vec(), ..RoundRecord::default() }).anomalies.is_empty()
+    }
+
+    #[test]
+    fn a_wrong_revision_content_or_refusal_is_an_anomaly() {
+        for (f, input, revision, content, refused, expected) in [
+            ("at-revision", 20, 20, 20, false, true),
+            ("at-revision", 20, 20, 10, false, false),
+            ("at-revision", 20, 10, 10, false, false),
+            ("at-revision", 20, 10, 10, true, false),
+            ("at-time", 25, 24, 20, false, true),
+            ("at-time", 25, 10, 10, false, false),
+            ("at-time", 15, 30, 30, false, false),
+            ("latest", 31, 30, 30, false, false),
+            ("uncovered", 999, 90, 90, true, true),
+            ("uncovered", 999, 90, 90, false, false),
         ] {
-            let mut ops = Vec::from([10, 20, 30].map(|at| op(at, "list", 0, at, at)));
-            ops.push(op(40, f, input, revision, content));
-            assert_eq!(check(&RoundRecord { ops, ..RoundRecord::default() }).anomalies.len(), anomalies, "{f} {input}");
+            let found = json!({"position": revision, "content": content, "refused": refused});
+            assert_eq!(is_accepted(f, input, found, &[]), expected, "{f} {input} at {revision}");
+        }
+    }
+
+    #[test]
+    fn a_clock_fault_excuses_only_the_times_near_it() {
+        let ended = Some(Duration::from_secs(64));
+        let impact = Impact { clock_step_s: Some(-40), ..Impact::default() };
+        let faults =
+            [InjectedFault { nemesis: "clock", impact, begun: Duration::from_secs(60), ended, recovered: ended }];
+        for (second, expected) in [(15, false), (22, true), (40, false), (62, true), (70, false)] {
+            let found = json!({"position": 90, "content": 90});
+            assert_eq!(is_accepted("at-time", second, found, &faults), expected, "{second}");
         }
     }
 }

@@ -22,6 +22,8 @@ pub struct Impact {
     pub needs_repair: bool,
     /// Masters that may exit by themselves because of it.
     pub may_exit: BTreeSet<usize>,
+    /// The seconds by which it sets wall clocks at its beginning: 0 for a drift, and `None` if clocks stay right.
+    pub clock_step_s: Option<i32>,
 }
 
 impl Impact {

@@ -54,7 +54,7 @@ impl Fault for Jump {
         async {
             self.masters = self.target.resolve(round).await;
             let text = format!("clock of {} {:+} s", names(&self.masters), self.seconds);
-            Impact { text, ..Impact::default() }
+            Impact { text, clock_step_s: Some(self.seconds), ..Impact::default() }
         }
         .boxed()
     }
@@ -88,7 +88,7 @@ impl Fault for Drift {
         async {
             self.masters = self.target.resolve(round).await;
             let text = format!("clock of {} drifts by {:+.1} %", names(&self.masters), self.percent);
-            Impact { text, ..Impact::default() }
+            Impact { text, clock_step_s: Some(0), ..Impact::default() }
         }
         .boxed()
     }

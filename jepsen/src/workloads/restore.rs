@@ -26,6 +26,8 @@ const RESTORES: usize = 8;
 const LAG_LIMIT: Duration = Duration::from_secs(10);
 /// How long a restore and the start of its master may take.
 const COMMAND_LIMIT: Duration = Duration::from_secs(60);
+/// A revision that no round reaches, so its restore must be refused.
+const UNCOVERED: u64 = 900_000_000;
 
 /// The workload.
 pub static WORKLOAD: Workload = Workload {
@@ -104,6 +106,7 @@ async fn finish(round: Arc<Round>) -> Result<()> {
             restore(&round, "at-time", json!(list.invoked.as_secs_f64()), Some(time.to_string())).await;
         }
     }
+    restore(&round, "uncovered", json!(UNCOVERED), Some(UNCOVERED.to_string())).await;
     restore(&round, "latest", json!(revision(&last)), None).await;
     Ok(())
 }
@@ -125,12 +128,17 @@ async fn restore(round: &Round, f: &'static str, input: Value, at: Option<String
                 command
                     .args(["snapshot", "restore", "--masters=1", "--nodes=0", "--output=json"])
                     .arg(folder.join("backups"));
-                // Faults leave gaps. The checker decides whether an earlier state is justified.
-                command.arg("--nearest");
                 command.arg("--recovery-key").arg(folder.join("authority")).arg("--dir").arg(dir);
-                let output =
-                    command.arg(format!("--base-port={port}")).args(at.map(|at| format!("--at={at}"))).output()?;
+                command.arg(format!("--base-port={port}")).args(at.map(|at| format!("--at={at}")));
+                let mut output = command.output()?;
+
+                // Faults leave gaps. The client follows the refusal's advice, and the checker decides whether a gap is justified.
+                let was_refused = !output.status.success() && str::from_utf8(&output.stderr)?.contains("--nearest");
+                if was_refused {
+                    output = command.arg("--nearest").output()?;
+                }
                 summary = serde_json::from_slice(&output.stdout).context(String::from_utf8(output.stderr)?)?;
+                summary["refused"] = was_refused.into();
                 Ok(())
             })?;
             anyhow::Ok((cluster, summary))
@@ -138,7 +146,7 @@ async fn restore(round: &Round, f: &'static str, input: Value, at: Option<String
         .await??;
         let list = cluster.client(0).await?.get(SECRETS).await?.success()?;
         anyhow::Ok(
-            json!({"position": summary["fromRevision"], "warnings": summary["warnings"], "content": content(&list)}),
+            json!({"position": summary["fromRevision"], "refused": summary["refused"], "content": content(&list)}),
         )
     };
     let restored = tokio::time::timeout(COMMAND_LIMIT, restoring).await.map_err(Into::into).flatten();
