@@ -17,9 +17,10 @@ import (
 )
 
 var (
-	runs      = flag.Int("runs", 3, "runs of api, store, failover and reconnect")
+	runs      = flag.Int("runs", 3, "runs of api, store, cost, failover and reconnect")
 	duration  = flag.Duration("duration", 0, "length of each load (default 20s; production 10m; soak 2h)")
 	alone     = flag.Bool("alone", false, "skip Kubernetes and etcd")
+	earlier   = flag.String("earlier", "", "cost: absolute paths of earlier binaries, separated by ':'; their directories name the columns")
 	gigabytes = flag.Float64("gigabytes", 5, "large: size of the keys and values")
 	masters   = flag.Int("masters", 3, "large: 1 or 3")
 	nodes     = flag.Int("nodes", 5000, "reconnect: number of nodes")
@@ -34,6 +35,7 @@ type part struct {
 var parts = []part{
 	{"api", "creates and gets of pods, beside kube-apiserver", api},
 	{"store", "puts and gets, beside etcd", store},
+	{"cost", "CPU time and context switches of a request, beside earlier releases", cost},
 	{"failover", "the next write after a leader is killed or goes silent, beside etcd", failover},
 	{"production", "CPU time and memory under a production-like load, beside Kubernetes", production},
 	{"large", "start, backup, a new member and failover of a large store must cause no election, and need little memory", large},

@@ -15,6 +15,8 @@ const (
 	workers = 64
 	// Two for each of three servers.
 	connections = 6
+	// About the size of a Lease.
+	valueBytes = 256
 )
 
 func connect(servers int, address func(member int) string) (clients []*client) {
@@ -58,8 +60,6 @@ func api() {
 }
 
 func store() {
-	// About the size of a Lease.
-	const valueBytes = 256
 	results := newTable("Store, %d clients for %v", workers, loadDuration())
 	for range *runs {
 		for _, system := range systems(etcd) {
