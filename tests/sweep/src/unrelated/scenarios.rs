@@ -47,8 +47,7 @@ pub(super) const ALL: &[Scenario<'static>] = &[
         size: SIZE,
         add_unrelated: |cluster, number| {
             if number == 0 {
-                let rule = json!({"clusterRoleSelectors": [{"matchLabels": {"aggregate": "true"}}]});
-                create(cluster, RBAC, "ClusterRole", 3 * NEW, json!({"aggregationRule": rule}));
+                add_aggregating_role(cluster);
             }
             objects::add_tenant(cluster, number);
             objects::add_user(cluster, number);
@@ -63,6 +62,21 @@ pub(super) const ALL: &[Scenario<'static>] = &[
             // The warning about an owner in another namespace needs a lookup in each. An index would need the UID of every object.
             ("an owner is missing", add_stray_dependent, &[TOTAL, "owner_references"]),
         ],
+    },
+    Scenario {
+        name: "aggregated rules",
+        size: SIZE,
+        add_unrelated: |cluster, number| {
+            if number == 0 {
+                add_aggregating_role(cluster);
+            }
+            add_aggregated_role(cluster, number);
+        },
+        events: &[(
+            "another role is created",
+            |cluster, round| create(cluster, RBAC, "ClusterRole", round, json!({})),
+            &[],
+        )],
     },
     Scenario {
         name: "nodes",
@@ -81,12 +95,12 @@ pub(super) const ALL: &[Scenario<'static>] = &[
         ],
     },
     Scenario {
-        name: "pods of one Service",
+        name: "pods of one Service and budget",
         size: SLICE_SIZE,
         add_unrelated: add_backend,
         events: &[
             ("a pod is annotated", annotate_backend, &[]),
-            // The output grows: Endpoints list all pods. `endpoints::slices` is not excepted.
+            // The output grows: Endpoints list all pods, and the budget counts them. `endpoints::slices` is not excepted.
             (
                 "a pod gets unready",
                 |cluster, round| set_ready(cluster, &name(round), round, "False"),
@@ -99,6 +113,7 @@ pub(super) const ALL: &[Scenario<'static>] = &[
                     "::hints::",
                     "::full_slices::",
                     "View::apply",
+                    "::disruption::",
                 ],
             ),
         ],
@@ -192,8 +207,14 @@ fn add_and_remove(cluster: &mut Cluster, object: &api_json::Value) {
     cluster.delete(&format!("{collection}/{}", object["metadata"]["name"].as_str().expect("a name")));
 }
 
+fn add_aggregating_role(cluster: &mut Cluster) {
+    let rule = json!({"clusterRoleSelectors": [{"matchLabels": {"aggregate": "true"}}]});
+    create(cluster, RBAC, "ClusterRole", 3 * NEW, json!({"aggregationRule": rule}));
+}
+
 fn add_aggregated_role(cluster: &mut Cluster, round: usize) {
-    let role = json!({"metadata": {"labels": {"aggregate": "true"}}});
+    let rule = json!({"apiGroups": [name(round)], "resources": ["widgets"], "verbs": ["get"]});
+    let role = json!({"metadata": {"labels": {"aggregate": "true"}}, "rules": [rule]});
     create(cluster, RBAC, "ClusterRole", 2 * NEW + round, role);
 }
 
@@ -219,6 +240,8 @@ fn lose_node(cluster: &mut Cluster, round: usize) {
 fn add_backend(cluster: &mut Cluster, number: usize) {
     if number == 0 {
         create(cluster, "v1", "Service", 0, objects::service("web"));
+        let spec = json!({"selector": workload("web")["spec"]["selector"].clone(), "minAvailable": 1});
+        create(cluster, "policy/v1", "PodDisruptionBudget", 0, json!({"spec": spec}));
     }
     let mut pod = pod("web");
     pod["spec"]["nodeName"] = name(HOST).into();

@@ -48,7 +48,8 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     };
     let pods = pods.into_iter().filter(|pod| pod.namespace == *namespace);
     let by_labels: BTreeMap<_, _> = pods.map(|pod| (&pod.labels, pod)).collect();
-    by_labels.into_values().flat_map(|pod| view.selecting(&POD_DISRUPTION_BUDGET, pod)).collect()
+    let keys: Vec<Key> = by_labels.into_values().flat_map(|pod| view.selecting(&POD_DISRUPTION_BUDGET, pod)).collect();
+    if !keys.is_empty() && change.leaves_pod_equal() { Vec::new() } else { keys }
 }
 
 /// The pods for which [`scale`] reads an owner: its own, and those of its ReplicaSets.
@@ -75,7 +76,7 @@ struct Expected {
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
     let Some(budget) = Budget::find(view, key) else { return plan };
-    let pods = view.pods.matching(&key.namespace, &budget.selector);
+    let pods = view.pods.matching_unsorted(&key.namespace, &budget.selector);
     let mut events = Vec::new();
     if pods.is_empty() {
         events.push(budget.normal("NoPods", "No matching pods found"));

@@ -25,8 +25,6 @@ pub(crate) static SCALABLE: [&Kind; 4] = [&DEPLOYMENT, &REPLICA_SET, &STATEFUL_S
 
 /// The label of nodes that do not count for the health of their zone.
 const EXCLUDED_FROM_ZONE: &str = "node.kubernetes.io/exclude-disruption";
-/// The labels of a Helm chart's role. The store's budget does not count their index, so this bounds it.
-const ROLE_LABELS_MAX: usize = 10;
 
 /// A set of objects that a controller looks up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,12 +67,6 @@ pub enum Index {
     OrphanRevisions(String),
     /// The ReplicaSets of a namespace that have no controller.
     OrphanReplicaSets(String),
-    /// The ClusterRoles that may have an `aggregationRule`: the word occurs in them.
-    AggregatingRoles,
-    /// The ClusterRoles that have a label with this key, and few others.
-    RolesWithLabel(String),
-    /// The ClusterRoles with too many labels for that.
-    RolesWithManyLabels,
     /// The ResourceQuotas with a `count/` limit, which may name a custom kind.
     CountingQuotas,
     /// The Services with the topology mode Auto.
@@ -178,14 +170,6 @@ pub(super) fn of_metadata(kind: &Kind, meta: &Meta) -> Vec<Index> {
     }
     let name = meta.labels.get(service::SERVICE_NAME);
     name.map(|name| Index::OrphanSlices(Key::new(&meta.namespace, name))).into_iter().collect()
-}
-
-/// The indexes that list a ClusterRole by its labels.
-pub(super) fn of_role(meta: &Meta) -> Vec<Index> {
-    if meta.labels.iter().count() > ROLE_LABELS_MAX {
-        return vec![Index::RolesWithManyLabels];
-    }
-    meta.labels.iter().map(|(key, _)| Index::RolesWithLabel(key.to_owned())).collect()
 }
 
 fn of_node(node: &Node) -> Vec<Index> {

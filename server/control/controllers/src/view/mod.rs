@@ -12,12 +12,14 @@ mod lookups;
 mod pages;
 mod pods;
 mod pods_by_labels;
+mod roles;
 mod selectors;
 
 pub use indexes::Index;
 pub(crate) use indexes::SCALABLE;
 pub use kinds::{KindId, id_of};
 pub use pods::Pods;
+pub(crate) use roles::role_selectors;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,7 +29,6 @@ use api_json::{Text, Value};
 use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
 use api_kinds::rbac::CLUSTER_ROLE;
 use api_kinds::{Kind, Scope, apps, core, pod};
-use api_types::rbac::ClusterRole;
 use panic_boundary::{Panic, Part, contain};
 use raft_state::{Entry, Event, Revision, Snapshot};
 use server_scheduler::{Daemon, Node, SelectorIndex};
@@ -37,6 +38,7 @@ use self::decoded::{Content, Decoded};
 use self::groups::Groups;
 use self::indexes::Indexes;
 use self::kinds::{Kinds, split_storage_key};
+use self::roles::Roles;
 use crate::aggregated_cache::AggregatedCache;
 use crate::objects::{Deployment, LazyObject, Meta, NodeExt, Owner, Pod, ReplicaSet};
 use crate::{Change, Key, NodeSettings};
@@ -91,6 +93,7 @@ pub struct View {
     /// The objects whose decoding panicked. Only their metadata is cached.
     unreadable: BTreeMap<ObjectRef, Panic>,
     pub(crate) aggregated: AggregatedCache,
+    pub(crate) roles: Roles,
     kinds: Kinds,
     indexes: Indexes,
     /// The names of the objects that have a selector.
@@ -113,8 +116,9 @@ impl View {
             view.load(kind);
         }
         for (key, entry) in view.entries(&CLUSTER_ROLE, "") {
-            view.index_role(&key, None, read_meta(&entry).as_deref(), &entry);
+            view.roles.update(&key, read_meta(&entry).as_deref().map(|meta| (meta, &*entry)));
         }
+        view.index_selected_roles();
         view
     }
 
@@ -165,6 +169,7 @@ impl View {
     pub fn advance(&mut self, revision: Revision, snapshot: Snapshot) {
         self.revision = self.revision.max(revision);
         self.snapshot = snapshot;
+        self.index_selected_roles();
     }
 
     /// Applies an event. Returns the change; `None` when the key is not that of an object.
@@ -179,7 +184,7 @@ impl View {
         let new = if event.deleted { None } else { new_of_pod.or(new_meta).or_else(|| read_meta(&event.entry)) };
         let kind = object_ref.0.kind();
         if kind.is(&CLUSTER_ROLE) {
-            self.index_role(&object_ref.1, old.as_deref(), new.as_deref(), &event.entry);
+            self.roles.update(&object_ref.1, new.as_deref().map(|meta| (meta, &*event.entry)));
         }
         let objects = [old_object, new_object];
         Some(Change { kind, key: object_ref.1, old, new, pods, objects })
@@ -308,19 +313,6 @@ impl View {
             unreadable.any(|dependent| self.meta_of(dependent).is_some_and(|own| own.is_controlled_by(&meta.uid)))
         };
         self.decoding_panic(kind, key).is_some() || self.meta(kind, key).is_some_and(has_unreadable_dependent)
-    }
-
-    /// Keeps the indexes of ClusterRoles, which are not cached.
-    fn index_role(&mut self, key: &Key, old: Option<&Meta>, new: Option<&Meta>, entry: &Entry) {
-        self.indexes.remove(old.map(indexes::of_role).unwrap_or_default(), key);
-        self.indexes.insert(new.map(indexes::of_role).unwrap_or_default(), key);
-
-        let word = ClusterRole::AGGREGATION_RULE.name().as_bytes();
-        if new.is_some() && memchr::memmem::find(&entry.value(), word).is_some() {
-            self.indexes.insert(vec![Index::AggregatingRoles], key);
-        } else {
-            self.indexes.remove(vec![Index::AggregatingRoles], key);
-        }
     }
 
     fn add_dependent(&mut self, object_ref: &ObjectRef, meta: &Meta, pod: Option<&Arc<Pod>>) {

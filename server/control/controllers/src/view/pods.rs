@@ -61,10 +61,15 @@ impl Pods {
 
     /// The pods of a namespace that match a selector, by name.
     pub fn matching(&self, namespace: &str, selector: &Selector) -> Vec<&Pod> {
-        let indexes = self.namespaces.get(namespace).into_iter().flat_map(|pods| [&pods.controlled, &pods.orphans]);
-        let mut pods: Vec<&Pod> = indexes.flat_map(|index| index.matching(selector)).map(|pod| &**pod).collect();
+        let mut pods = self.matching_unsorted(namespace, selector);
         pods.sort_by(|a, b| a.meta.name.cmp(&b.meta.name));
         pods
+    }
+
+    /// The same in any order. Where each pod has a label of its own, sorting takes longer than finding them.
+    pub fn matching_unsorted(&self, namespace: &str, selector: &Selector) -> Vec<&Pod> {
+        let indexes = self.namespaces.get(namespace).into_iter().flat_map(|pods| [&pods.controlled, &pods.orphans]);
+        indexes.flat_map(|index| index.matching(selector)).map(|pod| &**pod).collect()
     }
 
     /// The pods after a key, in order.

@@ -38,8 +38,9 @@ impl PodsByLabels {
         let all = || self.groups.iter().map(|(id, _)| *id).collect();
         let mut pods = Vec::new();
         for id in self.index.candidates(None, selector).unwrap_or_else(all) {
-            if self.first(id).is_some_and(|pod| selector.matches(|label| pod.meta.labels.get(label))) {
-                pods.extend(self.groups.get(&id).map(|(_, pod)| pod));
+            let mut group = self.groups.get(&id).map(|(_, pod)| pod).peekable();
+            if group.peek().is_some_and(|pod| selector.matches(|label| pod.meta.labels.get(label))) {
+                pods.extend(group);
             }
         }
         pods

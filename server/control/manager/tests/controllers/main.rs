@@ -12,6 +12,7 @@ mod loops;
 mod network;
 mod nodes;
 mod quotas;
+mod roles;
 mod scheduling;
 mod selection;
 mod users;
