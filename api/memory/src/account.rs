@@ -171,9 +171,9 @@ impl Reservation {
         let change = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
         let Account { connection, tenant } = &self.account;
         let held = connection.usage[self.stage].fetch_add(change, SeqCst);
-        if held == 0 || held.wrapping_add(change) == 0 {
-            connection.pool.holders[self.stage as usize].fetch_add(if held == 0 { 1 } else { -1 }, Relaxed);
-        }
+        let if_modest = |bytes| if bytes <= self.stage.modest_bytes_max() { bytes } else { 0 };
+        let modest_change = if_modest(held.wrapping_add(change)).wrapping_sub(if_modest(held));
+        connection.pool.modest_usage[self.stage].fetch_add(modest_change, SeqCst);
         if let Some(tenant) = tenant {
             tenant.usage[self.stage].fetch_add(change, SeqCst);
         }
@@ -190,7 +190,8 @@ impl Reservation {
     /// # Errors
     /// When there is no room. The size is then unchanged.
     pub fn try_grow_to(&mut self, bytes: usize) -> Result<(), NoRoom> {
-        if !self.account.admits(self.stage, self.bytes, bytes) {
+        let held = || self.account.connection.usage.of(self.stage) + bytes - self.bytes;
+        if !self.account.admits(self.stage, self.bytes, bytes) && held() > self.account.equal_part() {
             return Err(self.account.refuse());
         }
         self.resize(bytes.max(self.bytes));

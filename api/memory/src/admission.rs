@@ -1,20 +1,16 @@
 //! Admission: a reservation is granted if one of three rules holds.
 //!
 //! 1. **Share.** A client may hold three quarters of what the others leave. A switch divides its buffer so, as dynamic thresholds.
-//! 2. **Minimum.** A connection may always hold an equal part of a quarter of the pool, and at least a heartbeat.
-//! 3. **Progress.** A stage that is nearly unused takes any size, so that requests cannot deadlock.
+//! 2. **Reserve.** A stage that is nearly unused takes any size, so that requests cannot deadlock. Modest connections have a reserve too.
+//! 3. **Minimum.** A heartbeat always fits, and so does a body within its connection's equal part.
 //!
 //! Counters are read without a lock, so each thread can exceed a limit by one reservation.
 
-use std::sync::atomic::Ordering::Relaxed;
-
+use crate::Account;
 use crate::usage::{SMALL_BYTES_MAX, Stage, Usage};
-use crate::{Account, PoolSize};
 
 /// What a tenant may hold of data and of work, however large the master is: forty bodies of the largest size.
 const TENANT_BYTES_MAX: usize = 128 << 20;
-/// The largest equal part: the work on an ordinary object, or a chunk of a list.
-const PART_BYTES_MAX: usize = 2 << 20;
 /// A node's heartbeat: the update of its status, with a long list of images.
 const NODE_BYTES_MIN: usize = 512 << 10;
 
@@ -26,29 +22,21 @@ fn share(capacity: usize, used: usize, own: usize) -> usize {
 impl Account {
     /// Whether a reservation may grow from one size to another.
     pub(crate) fn admits(&self, stage: Stage, from: usize, to: usize) -> bool {
-        to <= from || self.is_within_minimum(stage, to - from) || self.has_room(stage, from, to)
+        let stays_within = |usage: &Usage, bytes_max| usage.of(stage) + (to - from) <= bytes_max;
+        to <= from
+            || stays_within(&self.connection.usage, SMALL_BYTES_MAX)
+            || self.tenant().is_some_and(|it| it.is_node && stays_within(&it.usage, NODE_BYTES_MIN))
+            || self.fits(stage, from, to)
     }
 
-    /// The same for an estimate. That can turn out larger than the minimum, so an overdrawn pool grants no minimum for it.
-    pub(crate) fn admits_estimate(&self, stage: Stage, from: usize, to: usize) -> bool {
-        let is_overdrawn = || self.pool().usage.of(stage) >= self.pool().capacity_bytes() / 8 * 9;
-        self.has_room(stage, from, to) || (!is_overdrawn() && self.is_within_minimum(stage, to - from))
+    /// What a connection may always hold of data that cannot wait: an equal part of a quarter of the pool, up to a modest size.
+    pub(crate) fn equal_part(&self) -> usize {
+        let connections = self.pool().connections.lock().len();
+        (self.pool().nominal_bytes() / 4).checked_div(connections).unwrap_or(0).min(Stage::Data.modest_bytes_max())
     }
 
-    fn is_within_minimum(&self, stage: Stage, more: usize) -> bool {
-        let wanted = self.connection.usage.of(stage) + more;
-        let equal_part = || {
-            let PoolSize { capacity_bytes, nominal_bytes, .. } = self.pool().size();
-            let holders = self.pool().holders[stage as usize].load(Relaxed).max(0) as usize;
-            PART_BYTES_MAX.min(capacity_bytes.max(nominal_bytes).min(TENANT_BYTES_MAX) / 4 / (holders + 1))
-        };
-        wanted <= SMALL_BYTES_MAX
-            || self.tenant().is_some_and(|it| it.is_node && it.usage.of(stage) + more <= NODE_BYTES_MIN)
-            || (stage != Stage::Open && wanted <= equal_part())
-    }
-
-    /// The rules of progress and of the share.
-    fn has_room(&self, stage: Stage, from: usize, to: usize) -> bool {
+    /// The share and the reserves. An estimate gets no minimum, because it can turn out much larger.
+    pub(crate) fn fits(&self, stage: Stage, from: usize, to: usize) -> bool {
         let pool = self.pool();
         let held = |usage: &Usage| usage.of(stage).saturating_sub(from);
         let own = held(&self.connection.usage);
@@ -64,6 +52,11 @@ impl Account {
 
         let capacity = pool.capacity_bytes();
         if of_all < capacity / 8 && of_tenant.unwrap_or(0) < TENANT_BYTES_MAX / 8 {
+            return true;
+        }
+        // This reserve closes in an overdrawn pool, because a chunk can turn out too large to count in it.
+        let is_modest = own + to <= stage.modest_bytes_max();
+        if is_modest && held(&pool.modest_usage) < capacity.min(TENANT_BYTES_MAX) / 16 && of_all < capacity / 8 * 9 {
             return true;
         }
 

@@ -96,7 +96,7 @@ impl<B: Body<Data = Bytes> + Unpin> Delivery<B> {
                     return Poll::Ready(self.work.take());
                 }
                 let bytes = self.body.size_hint().exact().map_or(self.expected_bytes, |bytes| bytes as usize);
-                if self.account.admits_estimate(Stage::Work, 0, bytes) {
+                if self.account.fits(Stage::Work, 0, bytes) {
                     return Poll::Ready(None);
                 }
                 self.waiting.insert(self.account.pool().enqueue(&self.account, Stage::Work, bytes))
@@ -105,7 +105,7 @@ impl<B: Body<Data = Bytes> + Unpin> Delivery<B> {
         let room = ready!(waiting.poll_unpin(context));
         self.waiting = None;
         // Chunks that were granted together with this one may have turned out larger.
-        let room = room.ok().filter(|room| self.account.admits_estimate(Stage::Work, room.bytes(), room.bytes()));
+        let room = room.ok().filter(|room| self.account.fits(Stage::Work, room.bytes(), room.bytes()));
         if room.is_none() {
             context.waker().wake_by_ref();
             return Poll::Pending;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, RwLock};
@@ -59,8 +59,8 @@ struct Waiter {
 #[derive(Default)]
 pub struct Pool {
     pub(crate) usage: Usage,
-    /// The connections that hold data or work, by stage. Threads that race can take a count below zero for a moment.
-    pub(crate) holders: [AtomicIsize; 3],
+    /// The part of the data and work that modest connections hold.
+    pub(crate) modest_usage: Usage,
     size: RwLock<PoolSize>,
     /// The clients' connections, oldest first.
     pub(crate) connections: Mutex<BTreeMap<u64, Weak<Connection>>>,
@@ -146,7 +146,7 @@ impl Pool {
             self.has_waiters.store(true, SeqCst);
         }
         // Memory may have been released since the caller looked.
-        if account.admits_estimate(stage, 0, bytes) {
+        if account.fits(stage, 0, bytes) {
             self.grant();
         }
         grant
@@ -160,7 +160,7 @@ impl Pool {
         let mut grants = Vec::new();
         {
             let mut waiters = self.waiters.lock();
-            let leaves = |it: &mut Waiter| it.granted.is_closed() || it.account.admits_estimate(it.stage, 0, it.bytes);
+            let leaves = |it: &mut Waiter| it.granted.is_closed() || it.account.fits(it.stage, 0, it.bytes);
             for Waiter { account, stage, bytes, granted } in waiters.extract_if(.., leaves) {
                 grants.push((account.count(stage, if granted.is_closed() { 0 } else { bytes }), granted));
             }

@@ -18,6 +18,17 @@ pub enum Stage {
     Work,
 }
 
+impl Stage {
+    /// A connection is modest while it holds no more than a request for an ordinary object needs.
+    pub(crate) fn modest_bytes_max(self) -> usize {
+        match self {
+            Self::Open => 0,
+            Self::Data => 256 << 10,
+            Self::Work => 2 << 20,
+        }
+    }
+}
+
 /// The bytes that a connection, a tenant or the pool holds in each stage.
 #[derive(Default)]
 pub(crate) struct Usage([AtomicUsize; 3]);
