@@ -12,7 +12,7 @@ use planted_bugs::planted;
 use tokio::time::Instant;
 
 use crate::connection::Connection;
-use crate::{NoRoom, Pool, Stage};
+use crate::{NoRoom, Pool, Shortage, Stage};
 
 /// A response that has been read for less than this keeps few replaced versions.
 const SLOW_TIME: Duration = Duration::from_secs(2);
@@ -32,16 +32,6 @@ pub enum HeapLevel {
     High,
     /// The process is about to be killed: slow readers are disconnected too.
     Critical,
-}
-
-/// The client that held most when memory was last short.
-#[derive(Clone, Debug)]
-pub struct Shortage {
-    /// Its user and address.
-    pub client: String,
-    /// What its connections held.
-    pub bytes: usize,
-    at: Instant,
 }
 
 impl Pool {

@@ -8,10 +8,11 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::connection::Connection;
 use crate::usage::Usage;
-use crate::{Account, Reservation, Shortage, Stage};
+use crate::{Account, Reservation, Stage};
 
 /// The limits of a pool.
 #[derive(Clone, Copy, Debug)]
@@ -46,6 +47,16 @@ pub struct Tenant {
     pub(crate) is_node: bool,
     /// Its open requests and watches, which the Kubernetes API counts and limits.
     pub open_requests: AtomicUsize,
+}
+
+/// The client that held most when memory was last short.
+#[derive(Clone, Debug)]
+pub struct Shortage {
+    /// Its user and address.
+    pub client: String,
+    /// What its connections held.
+    pub bytes: usize,
+    pub(crate) at: Instant,
 }
 
 struct Waiter {

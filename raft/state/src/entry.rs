@@ -166,6 +166,15 @@ impl Entry {
         }
     }
 
+    /// [`Entry::value`] for a reader that looks at no list named `managedFields`: the first one is mostly left out.
+    pub fn value_without_managed_fields(&self) -> Cow<'_, [u8]> {
+        let value = self.value();
+        match managed_fields::find(&value) {
+            Some(field) => [&value[..field.start], &value[field.end..]].concat().into(),
+            None => value,
+        }
+    }
+
     /// The length of [`Entry::value`].
     pub fn value_len(&self) -> usize {
         match &self.value {

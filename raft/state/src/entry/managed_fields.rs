@@ -1,23 +1,9 @@
 //! Objects without their managedFields, which take nearly half of the time to parse a pod, even if they are only passed over.
 
-use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
-
-use super::Entry;
-
-impl Entry {
-    /// [`Entry::value`] for a reader that looks at no list named `managedFields`: the first one is mostly left out.
-    pub fn value_without_managed_fields(&self) -> Cow<'_, [u8]> {
-        let value = self.value();
-        match find(&value) {
-            Some(field) => [&value[..field.start], &value[field.end..]].concat().into(),
-            None => value,
-        }
-    }
-}
 
 /// The field with the comma before it, found without parsing. In JSON, a quote between a comma and a letter opens a string, so
 /// the punctuation before it is in none.
