@@ -110,7 +110,6 @@ pub(super) const ALL: &[Scenario<'static>] = &[
                     "::subsets::",
                     "::unordered::",
                     "::backends::",
-                    "::hints::",
                     "::full_slices::",
                     "View::apply",
                     "::disruption::",
