@@ -269,7 +269,7 @@ cmd_vendor() { ## vendor [DIRECTORY]: `cargo vendor`, with RocksDB's sources: al
 
 # One build serves all tests: a planted bug sleeps unless a variable names it.
 tested=(--workspace --features "trireme/planted-bugs,tests-sim/planted-bugs")
-hunt_planted=(env "TRIREME_BIN=$target/debug/trireme" "$target/debug/chaos" --planted)
+hunt_planted=(env TRIREME_PLANTED_BUG=none "TRIREME_BIN=$target/debug/trireme" "$target/debug/chaos" --planted)
 
 # What tests need from the distribution: a program or a file, and its package. tests/suite/tools.py brings the rest.
 python_packages=(python3:python3 '/usr/lib/python3*/ensurepip:python3-venv')

@@ -69,10 +69,16 @@ impl Cluster {
         self.trireme(&arguments.map(str::to_owned), limit).await.map(drop)
     }
 
-    /// Runs the binary in the clients' network, with the masters' planted bug, and returns what it prints.
-    async fn trireme(&self, arguments: &[String], limit: Duration) -> Result<String> {
-        let mut command = tokio::process::Command::from(binary::command());
+    /// A command that runs the binary with the masters' planted bug.
+    pub(crate) fn client_command(&self) -> std::process::Command {
+        let mut command = binary::command();
         command.envs(self.environment.iter().filter(|(name, _)| name == planted_bugs::VARIABLE).cloned());
+        command
+    }
+
+    /// Runs that in the clients' network, and returns what it prints.
+    async fn trireme(&self, arguments: &[String], limit: Duration) -> Result<String> {
+        let mut command = tokio::process::Command::from(self.client_command());
         command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
         let output = tokio::time::timeout(limit, command.output()).await;
         let output = output.with_context(|| format!("{} takes longer than {limit:?}", arguments[..2].join(" ")))??;

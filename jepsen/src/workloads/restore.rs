@@ -1,7 +1,6 @@
 //! Point-in-time restores: a client changes Secrets and lists them, and then restores the continuous backup to some of those lists.
 
 use std::collections::BTreeMap;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -120,11 +119,11 @@ fn backed_up_revision(round: &Round) -> Option<u64> {
 async fn restore(round: &Round, f: &'static str, input: Value, at: Option<String>) {
     let ticket = round.recorder.invoke(call(round, f, 0, input));
     let folder = round.cluster.folder().to_owned();
+    let mut command = round.cluster.client_command();
     let restoring = async {
         let (cluster, summary) = tokio::task::spawn_blocking(move || {
             let mut summary = Value::Null;
             let cluster = tests_e2e::Cluster::from(1, 0, |dir, port| {
-                let mut command = Command::new(tests_e2e::cluster::binary());
                 command
                     .args(["snapshot", "restore", "--masters=1", "--nodes=0", "--output=json"])
                     .arg(folder.join("backups"));
