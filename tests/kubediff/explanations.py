@@ -1,21 +1,74 @@
 """The differences that do not fail a run, by their reason.
 
-Patterns match "PART | KIND | QUESTION | CATEGORY | REFERENCE -> CANDIDATE".
+Patterns match "PART | KIND | QUESTION | CATEGORY | REFERENCE -> CANDIDATE". One for an intended difference names its fields,
+and fails a whole run in which it matches nothing.
 """
 
 import re
 
 _CRD_EVENTS = r"^watch \| CustomResourceDefinition [^|]+\| "
+# The reference's order is random, so a whole run may lack this one.
+_FINALIZERS_SWAPPED = r"^watch \| Namespace v1 \| delete .*\| \S+finalizers\[0\]=(\S+); \S+=(\S+) -> \S+finalizers\[0\]=\2; \S+=\1$"
+_EMPTIED = r'( = (\[\]|{}|"")|(\[0\]|\.other) = absent)'
+
+
+def _emptied(fields_by_kind: dict[str, str]) -> list[str]:
+    """For each field, the pattern of the mutations that empty it."""
+    return [rf"^\w+ \| {kind} [^|]+\| .*\b{field}{_EMPTIED}" for kind, fields in fields_by_kind.items() for field in fields.split()]
+
+
+_REFUSED_IF_EMPTY = _emptied(
+    {
+        "ConfigMap": "binaryData",
+        "CustomResourceDefinition": "allOf anyOf oneOf enum definitions dependencies patternProperties x-kubernetes-list-map-keys",
+        "HorizontalPodAutoscaler": "scaleUp.policies scaleDown.policies",
+        "Pod": r"""overhead spec.resources.claims supplementalGroups
+            volumeClaimTemplate.metadata.finalizers volumeClaimTemplate.metadata.ownerReferences
+            ephemeralContainers\[0\].(ports|resizePolicy|restartPolicyRules) ephemeralContainers\[0\].resources.(claims|limits|requests)""",
+        "ResourceClaimTemplate": "spec.metadata.finalizers spec.metadata.ownerReferences",
+        "ResourceSlice": "spec.devices spec.sharedCounters",
+    }
+)
+_CHANGED_IF_EMPTY = _emptied(
+    {
+        "(Mutating|Validating)WebhookConfiguration": "caBundle matchConditions objectSelector.matchExpressions objectSelector.matchLabels",
+        "NetworkPolicy": "namespaceSelector.matchExpressions namespaceSelector.matchLabels podSelector.matchExpressions",
+    }
+)
+_FAILING_THE_REFERENCE = [
+    r"^binding \| Pod v1 \| target(.kind|.name)? = .*",
+    r"^eviction \| Pod v1 \| deleteOptions.dryRun = .*",
+    r'^create \| Pod v1 \| spec.runtimeClassName = ""',
+    r"^update \| Job batch/v1 \| spec.completions = absent",
+    r"^update \| Service v1 \| spec.ports = .*",
+    r"^\w+ \| CustomResourceDefinition [^|]+\| spec.versions\[0\].schema(.openAPIV3Schema)? = .*",
+    r"^\w+ \| CustomResourceDefinition [^|]+\| \S+openAPIV3Schema\S*\.(additionalItems|definitions|dependencies|patternProperties) = .*",
+    r"^\w+ \| CustomResourceDefinition [^|]+\| \S+openAPIV3Schema\S*\.(\$ref|\$schema|id|x-kubernetes-preserve-unknown-fields) = .*",
+]
+# Mutations that every seed sends, so that each intended difference shows.
+_ALWAYS_SENT = [
+    *_REFUSED_IF_EMPTY,
+    *_CHANGED_IF_EMPTY,
+    *_FAILING_THE_REFERENCE,
+    r'(/card|requests.storage) = "1Ei"',
+    r"^create \| Service .*(odePort = 1$|spec.clusterIP = )",
+    r"^create \| ResourceClaim.*\.(adminAccess|tolerations) = [^=]*$",
+    r"^create .*(selectableFields = [^=]*$|clientConfig.service.name = absent)",
+    r"^create \| StatefulSet .*volumeClaimTemplates = ",
+    r"^create \| Pod v1 \| metadata.labels.rev = ",
+    r"^create \| (CSINode .* spec.drivers|ServiceAccount .* secrets) = ",
+    r"^update \| ReplicationController .*terminationGracePeriodSeconds = -1",
+]
 # docs/reference/compatibility.md and the section "Watch events" of docs/reference/differences.md have the reasons.
 _INTENDED = {
     "a bug of kube-apiserver": [
-        r"the reference gives 5xx .* -> 4(22|03)",
+        *(rf"{mutation} \| the reference gives 5xx .* -> 4(22|03)" for mutation in _FAILING_THE_REFERENCE),
         r"factor MultipleOf declared .* -> 201",
         r'"type": "string", "x-kubernetes-int-or-string": true.* other managedFields',
         r'^table .* ParamRef="&LabelSelector',
         r"\| 20[01] accepted -> 422 \S+nodePort .* not in the valid range",
-        r'"1Ei": must be an integer -> 20',
-        r'= "1Ei" \| other warnings .*fractional byte value.* -> \[\]$',
+        r'(/card|count/jobs.batch|pods) = "1Ei" .*"1Ei": must be an integer -> 20',
+        r'(storage|memory) = "1Ei" \| other warnings .*fractional byte value.* -> \[\]$',
         r'^update \| Pod .*/card = "1Ei" \| other field path',
         r"^create \| Service .*healthCheckNodePort.* -> (422|500) .* not in the valid range",
         r"ResourceClaimTemplate .* other field path \| 422 \S+adminAccess .* -> 422 \S+adminAccess ",
@@ -26,14 +79,11 @@ _INTENDED = {
         r"\| 422 \S+webhookClientConfig.service.name(space)? .* -> 422 \S+service.name(space)? ",
         r"\| 422 \S+clientConfig.service.name(space)? \(Required[^;]* -> 422 \S+service.name(space)? \(Required[^;]*$",
         r'ServiceAccount v1 \| secrets.* other managedFields \| =\[\] -> .*"k:{}"',
-        r"^watch \| Namespace v1 \| delete .*\| \S+finalizers\[0\]=(\S+); \S+=(\S+) -> \S+finalizers\[0\]=\2; \S+=\1$",
+        _FINALIZERS_SWAPPED,
     ],
     "an empty list or map is the same as none": [
-        # A missing check for a required list still shows, in the mutation that removes the list.
-        r"( = \[\]|\.policies\[0\] = absent|(definitions|dependencies|[pP]roperties|overhead) = {}) \| accepts what the reference refuses",
-        r"(binaryData = {}|overhead.other = absent) \| accepts what the reference refuses",
-        r"^ephemeralcontainers .*(\[0\] = absent|(limits|requests) = {}) \| accepts .* cannot be set for an Ephemeral Container",
-        r'( = (\[\]|{})|caBundle = "") \| other defaults \| metadata.generation=2 -> metadata.generation=1$',
+        *(rf"{mutation} \| accepts what the reference refuses" for mutation in _REFUSED_IF_EMPTY),
+        *(rf"{mutation} \| other defaults \| metadata.generation=2 -> metadata.generation=1$" for mutation in _CHANGED_IF_EMPTY),
     ],
     "a CRD's conditions have a generation": [_CRD_EVENTS + r"delete.*\| (\S+observedGeneration=absent;? )+->"],
     "a limit on the cost of one object": [
@@ -133,3 +183,14 @@ def explain(difference: str, is_reference_older: bool) -> str | None:
             if any(re.search(pattern, difference, re.DOTALL) for pattern in patterns):
                 return f"{group}: {reason}"
     return None
+
+
+def is_always_sent(mutation: str) -> bool:
+    """Whether every seed sends this "PART | KIND | QUESTION"."""
+    return any(re.search(pattern, mutation) for pattern in _ALWAYS_SENT)
+
+
+def unused(differences: list[str]) -> list[str]:
+    """The patterns of intended differences that match none of these."""
+    patterns = [pattern for patterns in _INTENDED.values() for pattern in patterns if pattern != _FINALIZERS_SWAPPED]
+    return [pattern for pattern in patterns if not any(re.search(pattern, one, re.DOTALL) for one in differences)]

@@ -11,6 +11,7 @@ from typing import Any
 
 from .cases import hints
 from .compare import Projection, describe, normalize, same_answers, same_values
+from .explanations import is_always_sent
 from .mutator import Mutation, of_status
 from .run import Run
 from .server import DRY, Answer, Server
@@ -43,7 +44,7 @@ def mutate(
     if (first := ask([])).code >= 300:
         return print(f"the reference refuses a base, so its mutations are left out: {part} {kind}: {describe(first)}", file=sys.stderr)
     for usual, edits in changes:
-        if chosen(usual, edits):
+        if chosen(usual, edits) or is_always_sent(f"{part} | {kind} | {question(edits)}"):
             ask(edits)
 
 

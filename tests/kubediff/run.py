@@ -11,7 +11,7 @@ from .cases import objects
 from .cases.flow import flow
 from .clusters import FOLLOWED_MINOR
 from .compare import TEXT, Difference
-from .explanations import explain
+from .explanations import explain, unused
 from .mutator import Mutator
 from .server import Answer, Server
 from .values import Json, dig, edit, kind_of, prefix
@@ -29,6 +29,7 @@ class Run:
         self.share = share
         self.results: list[tuple[str, str, str | None]] = []
         self.differences: list[Json] = []
+        self._lines: list[str] = []
         self.resources = self.both(Server.resources)
         self.definitions = self.both(Server.definitions)
         self.kinds = {(version, r["kind"]): r for (version, name), r in self.resources[0].items() if "/" not in name}
@@ -65,6 +66,8 @@ class Run:
         if difference:
             line = f"{part} | {kind} | {question} | {difference.category} | {difference.reference} -> {difference.candidate}"
             reason = "wording" if difference.category == TEXT else explain(line, self.is_reference_older)
+            if difference.category != TEXT:
+                self._lines.append(line)
             self.differences.append({"part": part, "kind": kind, "question": question, **difference._asdict(), "reason": reason, **more})
 
     def named(self, body: Json, name: str) -> Any:
@@ -75,7 +78,8 @@ class Run:
         space = f"/namespaces/{dig(body, 'metadata', 'namespace') or '$NS'}" if resource["namespaced"] else ""
         return f"{prefix(body['apiVersion'])}{space}/{resource['name']}" + (f"/{body['metadata']['name']}" if item else "")
 
-    def summary(self) -> bool:
+    def summary(self, *, is_whole: bool) -> bool:
+        """Prints the counts, and returns whether the run passes. A whole one has all parts and kinds."""
         print("reference {}, candidate {}, seed {}".format(*self.both(lambda server: server.get("/version").get("gitVersion")), self.seed))
         for column, title in enumerate(("part", "kind", "category")):
             rows: dict[str | None, collections.Counter[str | None]] = collections.defaultdict(collections.Counter)
@@ -91,4 +95,8 @@ class Run:
         for reason, count in sorted(reasons.items()):
             print(f"{count:6} {reason}")
         print(f"{unexplained:6} unexplained")
-        return unexplained == 0
+
+        outdated = unused(self._lines) if is_whole and not self.is_reference_older else []
+        for pattern in outdated:
+            print(f"this pattern of explanations.py matches nothing; delete it, or add its mutation to _ALWAYS_SENT: {pattern}")
+        return unexplained == 0 and not outdated

@@ -3,12 +3,13 @@
 An event is compared by its type and by what it changes, so that a different default does not count again in each event.
 """
 
+import time
 from collections.abc import Iterator
 
 from . import custom_resources
 from .compare import comparable, same_values
 from .run import Run
-from .server import DRY, Answer, Server
+from .server import DRY, WATCH_LIMIT_S, Answer, Server
 from .values import ABSENT, Json, apply, differences, dig, dotted, edit, kind_of, label
 
 CRD = "CustomResourceDefinition"
@@ -37,11 +38,22 @@ class Watcher:
             changes = differences(comparable(before)[0], comparable(event["object"])[0])
             found.append({"type": event["type"], **{dotted(path): "absent" if new is ABSENT else new for path, _, new in changes}})
             self._last = {} if event["type"] == "DELETED" else event["object"]
+        if self._last.get("kind") == CRD:
+            _await_storage(self._server, self._last["spec"])
         return found
 
     def _is_current(self) -> bool:
         stored = self._server.get(self._item)
         return not _awaits_server(stored) and dig(stored, "metadata", "resourceVersion") == dig(self._last, "metadata", "resourceVersion")
+
+
+def _await_storage(server: Server, spec: Json) -> None:
+    """kube-apiserver starts a CRD's storage at its first use. A deletion during that start writes a failed condition, and retries."""
+    deadline = time.monotonic() + WATCH_LIMIT_S
+    for version in spec["versions"]:
+        collection = f"/apis/{spec['group']}/{version['name']}/{spec['names']['plural']}"
+        while server.ask("GET", collection).code == 429 and time.monotonic() < deadline:
+            time.sleep(0.05)
 
 
 def _awaits_server(stored: Json) -> bool:
