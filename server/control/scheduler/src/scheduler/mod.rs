@@ -161,20 +161,13 @@ impl Scheduler {
         let (result, cycle) =
             outcome.map_err(|panic| self.panicked.insert(pod.key.clone(), (pod.clone(), panic))).ok()?;
         if cycle.is_reusable {
-            if self.cycles.len() >= CYCLES_MAX {
-                self.drop_stalest_cycles();
+            if self.cycles.len() >= CYCLES_MAX
+                && let Some((&stalest, _)) = self.cycles.iter().min_by_key(|(_, cycle)| cycle.position())
+            {
+                self.cycles.remove(&stalest);
             }
             self.cycles.insert(pod.class.id, cycle);
         }
         Some(result)
-    }
-
-    /// Drops a quarter of the cycles, so that a new class seldom pays for the scan.
-    fn drop_stalest_cycles(&mut self) {
-        let mut by_age: Vec<_> = self.cycles.iter().map(|(class, cycle)| (cycle.position(), *class)).collect();
-        by_age.sort_unstable();
-        for (_, class) in by_age.iter().take(CYCLES_MAX / 4) {
-            self.cycles.remove(class);
-        }
     }
 }
