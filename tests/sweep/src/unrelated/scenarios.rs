@@ -135,7 +135,8 @@ fn end_job(cluster: &mut Cluster, round: usize) {
     job["spec"]["template"]["spec"]["restartPolicy"] = "Never".into();
     create(cluster, "batch/v1", "Job", 2 * NEW + round, job);
     cluster.delete(&format!("/apis/batch/v1/namespaces/{NAMESPACE}/jobs/o{round}"));
-    let mut left = pod("job");
+    // Each round has its own class. A prepared one would replay what the scheduler did in an earlier round.
+    let mut left = pod(&format!("left-{round}"));
     left["metadata"]["finalizers"] = json!(["batch.kubernetes.io/job-tracking"]);
     create(cluster, "v1", "Pod", 3 * NEW + round, left);
 }
