@@ -35,7 +35,7 @@ enum Command {
     /// Print version and commit.
     Version(trireme_admin::version::Args),
     /// Export an etcd snapshot and keys for a stock control plane.
-    Export(trireme_export::Args),
+    Export(trireme_admin::export::Args),
     /// Check this machine and its cluster, and suggest fixes.
     Doctor(trireme_admin::doctor::Args),
     /// Print a kubeconfig for a user, or for a past state.
@@ -127,7 +127,7 @@ pub fn run() -> Result<()> {
                 trireme_admin::version::run(&args, option_env!("TRIREME_COMMIT"));
                 Ok(())
             }
-            Command::Export(args) => trireme_export::run(args).await,
+            Command::Export(args) => trireme_admin::export::run(args).await,
             Command::Doctor(args) => trireme_admin::doctor::run(args).await,
             Command::Kubeconfig(args) => trireme_admin::user_kubeconfig::run(args).await,
             Command::History(args) => trireme_history::history::run(args).await,

@@ -24,7 +24,6 @@ const SOLE_OWNERS: &[(&str, &[&str])] = &[
             "trireme-metrics",
             "trireme-operations",
             "trireme-outbound",
-            "trireme-ui",
             "trireme-upgrade",
         ],
     ),

@@ -1,8 +1,9 @@
-//! The administrator's commands: `certs`, `cluster`, `doctor`, `health`, `keys`, `kubeconfig`, `snapshot` and `top`.
+//! The administrator's commands: `certs`, `cluster`, `doctor`, `export`, `health`, `keys`, `kubeconfig`, `snapshot` and `top`.
 
 pub mod certs;
 pub mod cluster;
 pub mod doctor;
+pub mod export;
 pub mod health;
 pub mod keys;
 pub mod moment;

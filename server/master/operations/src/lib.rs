@@ -1,4 +1,5 @@
-//! A master's routes for operating the cluster, at `/metrics` and `/trireme/…`: monitoring, certificates, re-encryption and discovery.
+//! A master's routes for operating the cluster, at `/metrics`, `/trireme/…` and `/ui`: monitoring, certificates, re-encryption, discovery
+//! and the web page.
 
 pub mod ca_rotation;
 pub mod master_discovery;
@@ -7,3 +8,4 @@ pub mod node_renewal;
 pub mod reencryption;
 pub mod revocation_check;
 pub mod settings;
+pub mod ui;

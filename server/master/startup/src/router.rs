@@ -16,7 +16,7 @@ use server_manager::selection::{self, Selection};
 use trireme_backup::{BackupSource, BackupStatus};
 use trireme_https::middleware;
 use trireme_operations::monitoring::{self, MasterStatus};
-use trireme_operations::{ca_rotation, master_discovery, node_renewal, reencryption, revocation_check};
+use trireme_operations::{ca_rotation, master_discovery, node_renewal, reencryption, revocation_check, ui};
 use trireme_outbound::{AgentTunnels, NetworkDialer};
 use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::MasterCredentials;
@@ -207,7 +207,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         });
     };
     let router = router.merge(reencryption::router(store.clone(), backup_source.keyring.clone(), api.clone()));
-    let router = middleware::authenticate(router.merge(trireme_ui::router()), api.clone());
+    let router = middleware::authenticate(router.merge(ui::router()), api.clone());
     let router = trireme_grpc::mark_audited(router).merge(revocation_check::router(node.clone()));
     let monitor = Monitor {
         store: store.clone(),

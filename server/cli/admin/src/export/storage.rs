@@ -16,7 +16,7 @@ use api_types::core::{Node, PersistentVolume};
 use raft_backup::Contents;
 use raft_state::{Entry, Keyring, Lease, Payload, Scalars, Snapshot, State, VersionRecord};
 
-use crate::encryption::Encryption;
+use super::encryption::Encryption;
 
 /// The lease of all Events, which kube-apiserver leaves to etcd to delete. Any id will do.
 const EVENT_LEASE: i64 = 1;
