@@ -1,10 +1,8 @@
 //! Requests that a kube-apiserver 1.37.2 was sent, and its answers: the same here, but for what is drawn or read off a clock.
 //!
-//! `recorded.jsonl` holds a request and its answer a line, in the order in which they were sent; `TRIREME_RECORDED` names another
-//! such file. `tests/golden/record.py` makes them.
+//! `recorded.jsonl` holds a request and its answer a line, in the order in which they were sent.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 use api_json::{Value, json};
 use http::Method;
@@ -108,9 +106,7 @@ async fn replay(server: &Server, mut recorded: Recorded) -> Vec<String> {
 
 #[tokio::test]
 async fn answers_are_those_of_a_kube_apiserver() {
-    let file = std::env::var_os("TRIREME_RECORDED")
-        .map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/served/recorded.jsonl"), PathBuf::from);
-    let text = std::fs::read_to_string(file).unwrap();
+    let text = include_str!("recorded.jsonl");
     let server = Server::new().await;
     let mut findings = Vec::new();
     for (index, line) in text.lines().enumerate() {
