@@ -35,7 +35,7 @@ def main() -> int:
             PARTS[part](run)
             (options.out / "differences.jsonl").write_text("".join(f"{json.dumps(one)}\n" for one in run.differences))
             print(f"{part}: {len(run.results)} compared so far; output in {options.out}", file=sys.stderr)
-        is_whole = set(options.parts) == set(PARTS) and not options.kinds
+        is_whole = set(options.parts) == set(PARTS) and not options.kinds and not stock.is_older
         return 0 if run.summary(is_whole=is_whole) else 1
 
 

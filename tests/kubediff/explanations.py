@@ -108,80 +108,12 @@ _INTENDED = {
     "every deletion of a CRD acts alike": [_CRD_EVENTS + r"delete (the collection|\((Foreground|Orphan)\)) \| other events \| events"],
 }
 
-_GATED_FIELDS = (
-    r"ontainers\[\d\].restartPolicy|hostnameOverride|fileKeyRef|clusterTrustBundle|podCertificate|preventPodSchedulingIfMissing"
-    r"|extendedResourceName|sharedCounters|consumesCounters|perDeviceNodeSelection|(exactly|firstAvailable\[\d\]).capacity"
-    r"|distinctAttribute|bindingFailureConditions|consumedCapacity|extendedResourceClaimStatus|\.tolerance|Error\.errorCode"
-    r"|bindsToNode|bindingConditions|shareID|nodeAllocatableUpdatePeriodSeconds"
-)
-# These count only if the reference is older than the release that Trireme follows.
-_CHANGED_SINCE_1_34 = {
-    "resources and schemas": [
-        r"^(discovery|default objects) .* extra \|",
-        r"^(discovery|default objects) .*(v1alpha3|csinodes)",
-        r"^openapi ",
-    ],
-    "default roles": [r"^default objects \| \w*Role \| (kube-system/)?system:.* other content \| rules"],
-    "CEL's list functions and quoted fields": [
-        r"^CEL .*(lists\.range|\.(flatten|sort|sortBy|distinct|reverse|slice)\(|`a-b`).*\| 422 .*compilation failed",
-    ],
-    "fields that 1.34 drops": [
-        rf"({_GATED_FIELDS})\S*=absent.* -> ",
-        rf"refuses what the reference accepts .*({_GATED_FIELDS})",
-        rf"({_GATED_FIELDS}).* refuses what the reference accepts",
-        r"\| 422 .*(valueFrom .* must specify one of|`perDeviceNodeSelection` is required).* -> 201",
-        r"^watch \| (Pod|ResourceSlice) [^|]+\| create .* code=422.* -> code=201",
-        r"^update \| Pod .*sources.*other field path .* -> 422 .*clusterTrustBundle",
-        r"other field path .* -> 422 \S+constraints.*distinctAttribute",
-        r"other field path .*valueFrom .* must specify one of.* -> 422 .*fileKeyRef.volumeName \(NotFound",
-        r"projected.sources\[\d\]\.\w+ = .*\| 201 accepted -> 422 [^;]* more than 1 volume type per source$",
-        r"DeviceClass [^|]+\| spec.extendedResourceName .*\| metadata.generation=1 -> metadata.generation=2$",
-        r'spec.volumes=absent -> .*"image": {',
-        r"refuses what the reference accepts .*allocatedResourcesStatus",
-        r"CSINode .* status=absent -> status={}$",
-        r"HorizontalPodAutoscaler .*\| \S*metadata.generation=absent -> \S+$",
-    ],
-    "validation, defaults and warnings": [
-        r'^CRD schemas .*(k8s-(long|short)-name|"int32"}: 2147483648|set for items of type)',
-        r"CSINode .*other cause type .* -> 422 spec.drivers\[0\].name \(Required",
-        r"other field path \| 422 (metadata.ownerReferences\.|scheduling.tolerations.tolerations|spec.(nonR|r)esourceAttributes )",
-        r"PriorityLevelConfiguration .*other field path .* -> 422 spec.limited \(Forbidden",
-        r"other field path .*updates to statefulset spec",
-        r"other cause type .*startTime cannot be removed",
-        r"ServiceCIDR [^|]+\| (unchanged|status) .*status.conditions",
-        r"other managedFields \| \[0\].f:spec.f:resources.f:requests",
-        r'\[\] -> \["spec.(externalIPs is deprecated|serviceAccountTokenInSecrets is unset)',
-        r"accepted -> 422 .*must not (have leading 0s|have bits set beyond|be an IPv4-mapped)",
-        r"Ingress .*service.name .*DNS-1035.* -> 20[01]",
-        r"other cause type .* -> 422 \S+\.(attacher|driver|conditions\[\d\].(type|status)) \(Required",
-        r"other cause type .* -> 422 .*spec.(maxReplicas \(Required|providerID \(Invalid)",
-        r"other field path \| 422 (\S+conditions\[\d\]).type \(Duplicate.* -> 422 \1 \(Duplicate",
-        r"other field path .*multiple fields are set; .* -> 422 [^;]*`firstAvailable` is required, but multiple fields are set$",
-        r"^update \| Job .*other field path .*labels\[\S*(controller-uid|job-name)\] .* -> 422",
-        r"^binding .* 201 accepted -> 422 target.name \(Invalid",
-        r'CustomResourceDefinition .*\.format = .*\| \[\] -> \["unrecognized format',
-        r"PriorityLevelConfiguration .*\| 422 \S+type \(NotSupported.* -> 422 .*type \(Required",
-        r"^update \| (ResourceClaim\w*|StorageClass) .*other (cause type|field path) .* -> 422 \w+ \(Invalid",
-        r"\| Resource\w+ .*other (cause type|field path) \| 422 \S+(attributes\[|matchAttribute|name \(Duplicate)",
-        r"ResourceSlice .* spec.devices=null -> spec.devices=absent$",
-        r"^update \| CSINode .*allocatable.*field is immutable.* -> ",
-        r"^update \| Job .*other field path .*spec.template \(Invalid.* -> .*spec.template.spec \(Invalid",
-    ],
-    "columns and field selectors": [
-        r"^table \| (CustomResourceDefinition|ServiceAccount) .* other column",
-        r"^table \| Node .*\| Kernel-Version=",
-        r"^field selector \| ResourceSlice .* spec.pool.name",
-    ],
-}
 
-
-def explain(difference: str, is_reference_older: bool) -> str | None:
+def explain(difference: str) -> str | None:
     """The reason for a difference, or None if it is a fault."""
-    groups = {"intended": _INTENDED, "changed since 1.34": _CHANGED_SINCE_1_34 if is_reference_older else {}}
-    for group, reasons in groups.items():
-        for reason, patterns in reasons.items():
-            if any(re.search(pattern, difference, re.DOTALL) for pattern in patterns):
-                return f"{group}: {reason}"
+    for reason, patterns in _INTENDED.items():
+        if any(re.search(pattern, difference, re.DOTALL) for pattern in patterns):
+            return f"intended: {reason}"
     return None
 
 

@@ -9,7 +9,6 @@ from typing import Any, TypeVar
 
 from .cases import objects
 from .cases.flow import flow
-from .clusters import FOLLOWED_MINOR
 from .compare import TEXT, Difference
 from .explanations import explain, unused
 from .mutator import Mutator
@@ -24,7 +23,6 @@ THREADS = 6  # Enough to keep both servers busy on a small machine.
 class Run:
     def __init__(self, reference: Server, candidate: Server, kinds: str, seed: int = 1, share: float = 1.0) -> None:
         self.servers = reference, candidate
-        self.is_reference_older = int(reference.get("/version")["gitVersion"].split(".")[1]) < FOLLOWED_MINOR
         self.seed = seed
         self.share = share
         self.results: list[tuple[str, str, str | None]] = []
@@ -65,7 +63,7 @@ class Run:
         self.results.append((part, kind, difference.category if difference else None))
         if difference:
             line = f"{part} | {kind} | {question} | {difference.category} | {difference.reference} -> {difference.candidate}"
-            reason = "wording" if difference.category == TEXT else explain(line, self.is_reference_older)
+            reason = "wording" if difference.category == TEXT else explain(line)
             if difference.category != TEXT:
                 self._lines.append(line)
             self.differences.append({"part": part, "kind": kind, "question": question, **difference._asdict(), "reason": reason, **more})
@@ -96,7 +94,7 @@ class Run:
             print(f"{count:6} {reason}")
         print(f"{unexplained:6} unexplained")
 
-        outdated = unused(self._lines) if is_whole and not self.is_reference_older else []
+        outdated = unused(self._lines) if is_whole else []
         for pattern in outdated:
             print(f"this pattern of explanations.py matches nothing; delete it, or add its mutation to _ALWAYS_SENT: {pattern}")
         return unexplained == 0 and not outdated
