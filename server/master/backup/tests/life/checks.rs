@@ -19,6 +19,7 @@ pub struct Tally {
     pub restored: u64,
     pub refused: u64,
     pub covered: u64,
+    last_refusal: String,
 }
 
 /// Any time or revision that any cluster had.
@@ -56,7 +57,8 @@ async fn restore_with(
     tally: &mut Tally,
 ) -> Option<RecoveredState> {
     let target = target(copy.path().into());
-    let Ok(state) = restore::read(&target, selection, copy.path()).await else {
+    let result = restore::read(&target, selection, copy.path()).await;
+    let Ok(state) = result.inspect_err(|error| tally.last_refusal = error.to_string()) else {
         tally.refused += 1;
         return None;
     };
@@ -162,7 +164,8 @@ pub async fn try_restores(world: &mut World, tally: &mut Tally) {
         for time_us in [*times.start(), *times.end(), world.random.random_range(times)] {
             let cluster = world.may_be_ambiguous.then_some(timeline);
             let state = restore(world, &copy, RestorePoint::Time(time_us), cluster, tally).await;
-            assert!(state.is_some() || world.has_damage, "{time_us} is shown as covered, and refused");
+            let refusal = &tally.last_refusal;
+            assert!(state.is_some() || world.has_damage, "{time_us} is shown as covered, and refused: {refusal}");
             tally.covered += 1;
         }
     }
