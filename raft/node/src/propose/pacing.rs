@@ -18,8 +18,9 @@ const INTERVAL_FOR_EACH: Duration = Duration::from_micros(500);
 /// The longest interval between entries, and so the most that pacing adds to a write.
 const INTERVAL_MAX: Duration = Duration::from_millis(20);
 
-/// No more proposals are coming after a pause of this length: about a time slice of a busy processor.
-const PAUSE_MAX: Duration = Duration::from_millis(3);
+/// No more proposals are coming after a pause of this length: about two time slices of a busy processor. With one, entries of
+/// creates are a third smaller. With three, puts wait while processors are idle.
+const PAUSE_MAX: Duration = Duration::from_millis(6);
 
 /// One in this many proposals is not waited for: the last ones keep only one processor busy.
 const LATE_ONE_IN: usize = 8;
@@ -104,7 +105,7 @@ mod tests {
     async fn an_entry_waits_only_for_proposals_that_are_expected() {
         // Proposals of the last entry, the time since then, those that wait, and how long they do.
         for (last, since_ms, waiting, expected_ms) in
-            [(1, 0, 1, 0), (4, 0, 1, 2), (64, 0, 10, 3), (64, 0, 56, 0), (64, 19, 10, 1), (64, 20, 10, 0)]
+            [(1, 0, 1, 0), (4, 0, 1, 2), (64, 0, 10, 6), (64, 0, 56, 0), (64, 19, 10, 1), (64, 20, 10, 0)]
         {
             let (_sender, mut queue) = mpsc::unbounded_channel::<()>();
             let mut pacing = BatchPacing::default();
