@@ -22,6 +22,8 @@ const LIMIT: Duration = Duration::from_secs(300);
 const SHORT: Duration = Duration::from_secs(6);
 /// The length of rounds whose faults last for seconds.
 const LONG: Duration = Duration::from_secs(15);
+/// A busy machine can fail these too, so they do not show that a bug was found.
+const SERVICE_CHECKERS: &[&str] = &["available", "ready", "expectations", "alive"];
 
 /// The workloads and nemeses under which a bug shows soon. Rounds with all of them find it too, but take longer.
 struct Scenario {
@@ -126,21 +128,20 @@ async fn find(bug: Bug, site: CreateSite<'_>, disks: bool) -> Result<SearchResul
         };
         if bug == Bug::MarkedObjectsPanic {
             plan.workloads.push(&panics::WORKLOAD);
-            return match first_anomaly(&runner::run(plan).await?) {
+            return match first_anomaly(&runner::run(plan).await?, &["available"]) {
                 Some(anomaly) => bail!("a panic was not contained: {anomaly}"),
                 None => Ok(SearchResult::Found("each panic was contained, and counted or reported".to_owned())),
             };
         }
-        if let Some(how) = first_anomaly(&runner::run(plan).await?) {
+        if let Some(how) = first_anomaly(&runner::run(plan).await?, SERVICE_CHECKERS) {
             return Ok(SearchResult::Found(how));
         }
     }
     Ok(SearchResult::Missed)
 }
 
-/// The first anomaly of stored or returned data. That requests were slow says nothing about a bug.
-fn first_anomaly(result: &RoundResult) -> Option<String> {
-    let checks = result.checks.iter().filter(|(checker, _)| checker.name != "available");
+fn first_anomaly(result: &RoundResult, ignored: &[&str]) -> Option<String> {
+    let checks = result.checks.iter().filter(|(checker, _)| !ignored.contains(&checker.name));
     checks.filter_map(|(checker, check)| Some(format!("{}: {}", checker.name, check.anomalies.first()?.text))).next()
 }
 

@@ -219,7 +219,8 @@ impl Log {
     }
 
     fn sync_up_to(&self, waiting: &[Unsynced]) -> Result<(), Error> {
-        if planted!(NoFsync) {
+        // The bug spares a new cluster's memberships: a member that loses one is fenced, and no client would see a lost write.
+        if planted!(NoFsync) && waiting.iter().any(|append| append.index > Some(20)) {
             return Ok(());
         }
         self.sync_wal()?;
