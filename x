@@ -479,6 +479,7 @@ nightly_suite() {
   attempt env TRIREME_TEST_{LONG,GO,CLIENTS}=1 {PROPTEST_RNG,TRIREME_DAMAGE,TRIREME_BACKUP}_SEED="$seed" \
     TRIREME_UNDO_SEEDS="$seed..$((seed + 20))" ./x test --all
   attempt ./x machines test --runtime containerd2
+  attempt tests/planted/recorded.sh "${tested[@]}"
 }
 
 # Limits on time need a quiet machine, so one test runs at a time.
@@ -642,7 +643,8 @@ cmd_rig() { ## rig [-only PARTS] [-programs trireme,etcd] rack|zones|limit|regio
 
 cmd_ctrldiff() { ## ctrldiff [--seed N] [--only PATTERN]: compare the controllers and the scheduler with Kubernetes' own
   prepare_reference kube-{apiserver,controller-manager,scheduler}; PYTHONPATH=$here/tests exec python3 -m ctrldiff "$@"; }
-cmd_kubediff() { ## kubediff [--seed N] [--parts PARTS]: compare responses and watch events with kube-apiserver's
+cmd_kubediff() { ## kubediff [--seed N] [--parts PARTS]: compare responses and watch events with kube-apiserver's; needs Go
+  has go || die "the reference, kube-apiserver 1.37, is built with Go 1.26 or newer"
   prepare_reference kube-apiserver; PYTHONPATH=$here/tests exec python3 -m kubediff "$@"; }
 
 # Beside an older Kubernetes than Trireme follows, each new seed finds more of what Kubernetes itself has changed.
@@ -737,9 +739,10 @@ cmd_chaos() { ## chaos [nodes|release] [--lasting ROUNDS] [--minutes M] [--maste
     [ "$1" != release ] || shift
     choose_binary
   elif [[ $line = *" -- "* ]]; then
-    [ -n "${TRIREME_BIN:-}" ] || need_binary
-    export TRIREME_BIN=${TRIREME_BIN:-$binary}
-  else
+    [ ! -x "$dev_binary" ] || TRIREME_BIN=${TRIREME_BIN:-$dev_binary}
+    choose_binary
+    say "the masters run $TRIREME_BIN"
+  elif [[ $line != *[\ =]@(-h|--help|list)\ * ]]; then
     # Only the dev profile has openraft's validation and debug assertions.
     compile -p trireme -p jepsen
     TRIREME_BIN=${TRIREME_BIN:-$target/debug/trireme} exec "$target/debug/chaos" "$@"
