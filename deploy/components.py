@@ -49,10 +49,10 @@ def crate(package: dict[str, Any], standard_texts: Path) -> Component:
     return Component(package["name"], package["version"], "cargo", expression, origin, files)
 
 
-def crates(tree: Path, target: str, standard_texts: Path) -> list[Component]:
+def crates(tree: Path, target: str, standard_texts: Path, roots: tuple[str, ...]) -> list[Component]:
     # `cargo metadata` alone would include what only tests, macros and build scripts use.
-    lines = output("cargo", "tree", "--locked", "--manifest-path", tree / "Cargo.toml", "--package=trireme", "--features=one-allocator",
-                   "--target", target, "--edges=normal,no-proc-macro", "--prefix=none", "--color=never")
+    lines = output("cargo", "tree", "--locked", "--manifest-path", tree / "Cargo.toml", *(f"--package={root}" for root in roots),
+                   "--features=trireme/one-allocator", "--target", target, "--edges=normal,no-proc-macro", "--prefix=none", "--color=never")
     used = set(re.findall(r"^(\S+) v(\S+)", lines, re.MULTILINE))
     return [crate(found, standard_texts) for found in packages(tree / "Cargo.toml", target) if (found["name"], found["version"]) in used]
 
@@ -65,27 +65,38 @@ def rocksdb(tree: Path, target: str) -> Component:
                      "Meta Platforms and the LevelDB authors", [root / "LICENSE.Apache", root / "LICENSE.leveldb"])
 
 
-def system_library(architecture: str, archive: str, expression: str, text: str) -> Component:
-    path = Path(output(f"{architecture}-linux-gnu-g++", f"-print-file-name={archive}")).resolve()
-    package = output("dpkg-query", "--search", path).partition(": ")[0]
+def debian_package(package: str, expression: str, *texts: str) -> Component:
     name, version, source = output("dpkg-query", "--show", "--showformat=${Package} ${Version} ${source:Package}", package).split()
-    files = [Path("/usr/share/doc", name, "copyright"), COMMON_LICENSES / text]
+    files = [Path("/usr/share/doc", name, "copyright"), *(COMMON_LICENSES / text for text in texts)]
     return Component(name, version, "deb/debian", expression, f"Debian's source package {source}", files)
 
 
-def linked(tree: Path, architecture: str) -> list[Component]:
+def system_library(architecture: str, archive: str, expression: str, text: str) -> Component:
+    path = Path(output(f"{architecture}-linux-gnu-g++", f"-print-file-name={archive}")).resolve()
+    return debian_package(output("dpkg-query", "--search", path).partition(": ")[0], expression, text)
+
+
+def linked(tree: Path, architecture: str, roots: tuple[str, ...] = ("trireme",)) -> list[Component]:
     target = f"{architecture}-unknown-linux-gnu"
     rust_docs = Path(output("rustc", "--print=sysroot"), "share/doc/rust")
     rust_version = output("rustc", "--version").split()[1]
     gcc_license = "GPL-3.0-or-later WITH GCC-exception-3.1"
     return [
-        *sorted(crates(tree, target, rust_docs / "licenses")),
+        *sorted(crates(tree, target, rust_docs / "licenses", roots)),
         rocksdb(tree, target),
         system_library(architecture, "libc.a", "LGPL-2.1-or-later", "LGPL-2.1"),
         system_library(architecture, "libstdc++.a", gcc_license, "GPL-3"),
         system_library(architecture, "libgcc.a", gcc_license, "GPL-3"),
         Component("rust-std", rust_version, "generic", "MIT OR Apache-2.0", "The Rust Project", [rust_docs / "COPYRIGHT-library.html"]),
     ]
+
+
+def copied_from_debian(image: Path) -> list[Component]:
+    """The installed packages that have a file of this image. A file's directory may be with or without /usr."""
+    patterns = [f"*/{file.parent.name}/{file.name}" for file in image.rglob("*") if file.is_file()]
+    # It fails for the files that no package has.
+    found = subprocess.run(["dpkg-query", "--search", *patterns], check=False, capture_output=True, text=True).stdout
+    return [debian_package(name, "see below", "GPL-2") for name in sorted(set(re.findall(r"^(\S+): /", found, re.MULTILINE)))]
 
 
 def sbom(components: list[Component], version: str, sha256: str) -> str:

@@ -29,7 +29,7 @@ compile() {
 
 library=$(find "$root" -name libseccomp.so.2)
 triplet=$(basename "${library%/*}")
-CGO_ENABLED=1 CC=$triplet-gcc PKG_CONFIG=true CGO_CPPFLAGS="-I$root/usr/include" CGO_LDFLAGS="-L${library%/*} -l:libseccomp.so.2" \
+CGO_ENABLED=1 CC=$triplet-gcc PKG_CONFIG=true CGO_CPPFLAGS="'-I$root/usr/include'" CGO_LDFLAGS="'-L${library%/*}' -l:libseccomp.so.2" \
   compile runc "$runc_version" seccomp,netgo,osusergo "" "$runc"
 CGO_ENABLED=0 compile containerd "$containerd_version" no_btrfs,no_devmapper "-X $containerd/version.Version=v$containerd_version" \
   "$containerd"/cmd/{containerd,containerd-shim-runc-v2,ctr}

@@ -14,6 +14,8 @@ for archive in "$1"/trireme-*-images.tar.gz; do
   for tag in $tags; do
     image=$repository:$tag-${name##*-}
     docker tag "trireme:$tag" "$image"
+    # Or this name would be left with the last architecture.
+    docker rmi "trireme:$tag" >/dev/null
     docker push --quiet "$image"
     images[$tag]+=" $image"
   done

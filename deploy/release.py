@@ -15,6 +15,7 @@ import sys
 import tarfile
 import tempfile
 import tomllib
+from collections.abc import Sequence
 from pathlib import Path
 
 import components
@@ -99,7 +100,7 @@ def make_deb(binary: Path, notices: Path, native: Path, architecture: str, work:
 
 
 def make_images(binary: Path, notices: Path, runtime: Path | None, chaos: Path | None, architecture: str,
-                work: Path, archive: Path) -> None:
+                work: Path, archive: Path, in_harness: Sequence[components.Component] = ()) -> None:
     """The images of deploy/docker's three Dockerfiles, as `docker save` writes them."""
     saved, manifest = work / "saved", []
     saved.mkdir(parents=True)
@@ -121,7 +122,10 @@ def make_images(binary: Path, notices: Path, runtime: Path | None, chaos: Path |
         add("node", f"{VERSION}-node", ["base.tar"], 0, "TRIREME_DEV_BIND=0.0.0.0", Entrypoint=["/bin/node-start.sh"])
     if chaos:
         run(TREE / "deploy/docker/chaos-context.sh", chaos, work / "chaos")
-        place(notices, work / "chaos/image" / NOTICES)
+        image = work / "chaos/image"
+        contained = [*in_harness, *components.copied_from_debian(image)]
+        (image / NOTICES).parent.mkdir(parents=True)
+        (image / NOTICES).write_text(components.notices(contained), encoding="utf-8")
         add("chaos", f"{VERSION}-chaos", [], 0, "TRIREME_BIN=/trireme", Entrypoint=["/bin/chaos", "--in-docker"], WorkingDir="/project")
     (saved / "manifest.json").write_text(json.dumps(manifest))
     pack(saved, archive)
@@ -186,8 +190,9 @@ def main() -> None:
             pack(offline, args.out / f"{name}-offline.tar.gz", top=f"trireme-{VERSION}")
         if "images" in args.only:
             archive = args.out / f"{name}-images.tar.gz"
+            in_harness = components.linked(args.tree, args.architecture, ("trireme", "jepsen")) if args.chaos else []
             # A node's image has this machine's shell and libraries.
-            make_images(binary, notices, runtime if is_native else None, args.chaos, architecture, work / "images", archive)
+            make_images(binary, notices, runtime if is_native else None, args.chaos, architecture, work / "images", archive, in_harness)
     finish(args.out, os.environ.get("TRIREME_RELEASE_URL", ""))
 
 

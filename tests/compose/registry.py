@@ -65,6 +65,7 @@ def test(project: Project) -> None:
             shell(f"{TRUST} '{TREE}/deploy/push-images.sh' . {HOST}/Owner/Trireme")
         assert architectures(IMAGE) == ["amd64", "arm64"]
         assert architectures(f"{IMAGE}-chaos") == [native]
+        assert f"trireme:{release.VERSION}" not in shell("docker images --format '{{.Repository}}:{{.Tag}}'").split()
         loaded = set(shell("docker images --quiet").split()) - before
         shell(f"docker rmi --force {' '.join(loaded)}")
 

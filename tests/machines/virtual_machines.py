@@ -37,10 +37,9 @@ class VirtualMachines(SystemdMachines):
         shutil.copytree(self.folder / "media", self.folder / "disk/trireme")
         shutil.copytree(self.runtime, self.folder / "disk/runtime", symlinks=True)
         (self.folder / "disk/peers").mkdir()
-        programs = pinned() / "bin"
-        path = f"{os.environ.get('TRIREME_PEERS', programs)}:{programs}"
-        for program in filter(None, (shutil.which(name, path=path) for name in PEERS)):
-            shutil.copy(program, self.folder / "disk/peers")
+        for name in PEERS:
+            given = shutil.which(name, path=os.environ.get("TRIREME_PEERS", ""))
+            shutil.copy(given or pinned() / "bin" / name, self.folder / "disk/peers")
         run("mke2fs", "-q", "-t", "ext4", "-d", self.folder / "disk", self.folder / "media.img", "4G")
         shutil.rmtree(self.folder / "disk")
 

@@ -41,10 +41,13 @@ class Release(InstallationCase):
         ctr = f"/var/lib/offline/runtime/bin/ctr --address={socket} --namespace=k8s.io"
         self.on("m1", f"zcat {self.bring('*-amd64-images.tar.gz')} | {ctr} images import -")
         version = self.on("m1", "trireme --version").split()[1]
-        for name, suffix, command in (("base", "", "-- --version"), ("node", "-node", "--command -- containerd --version")):
+        images = [("base", "", "-- --version", f"trireme {version}"), ("node", "-node", "--command -- containerd --version", "containerd")]
+        if "TRIREME_DIST" in os.environ:
+            images.append(("chaos", "-chaos", "-- --help", "Usage: chaos"))
+        for name, suffix, command, expected in images:
             pod = f"""--image=trireme:{version}{suffix} --image-pull-policy=Never --overrides='{{"spec": {{"nodeName": "m1"}}}}'"""
             self.on("m1", f"kubectl run {name} --restart=Never {pod} {command}")
-        self.passes("m1", f"kubectl logs base | grep -F 'trireme {version}' && kubectl logs node | grep containerd")
+            self.passes("m1", f"kubectl logs {name} | grep -F '{expected}'")
 
         self.on("m1", "trireme uninstall; dpkg --purge trireme; test ! -e /usr/bin/trireme -a ! -e /usr/local/bin/trireme")
 
