@@ -44,7 +44,9 @@ async fn level_and_budget_outlast_a_power_cut_and_a_member() {
     assert!(matches!(refused, Err(ProposeError::NotApplied(Rejection::ReadOnly(_)))), "{refused:?}");
     cluster.start_one(3).await;
     set_memory(&cluster, 3, 1 << 29);
-    wait_for_setting(&cluster, &[1], ClusterSetting::VoterMemory, 1 << 29).await;
+    // The leader refuses by its own budget, and any member may lead.
+    let has_it = |id| cluster.node(id).memory_usage().is_some_and(|it| it.budget_bytes == default_budget(1 << 29));
+    wait_for("all have the new budget", || (1..=3).all(has_it).then_some(())).await;
     cluster.create(1, "more").await.expect("there is room again");
 }
 
