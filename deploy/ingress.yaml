@@ -39,6 +39,22 @@ data:
     {{ if env "DEFAULT_CERTIFICATE" }}
     tls: {stores: {default: {defaultCertificate: {certFile: /tls/tls.crt, keyFile: /tls/tls.key}}}}
     {{ end }}
+    http: {middlewares: {ping: {redirectRegex: {regex: /started$, replacement: /ping}}}}
+---
+# The route of the startup probe: without this Ingress, no pod of Traefik becomes ready. Traefik answers /ping before it has read the
+# Ingresses, and until then answers all other requests with 404. The route is not on the public ports, and never reaches its backend.
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: traefik-started
+  namespace: ingress
+  annotations:
+    traefik.ingress.kubernetes.io/router.entrypoints: traefik
+    traefik.ingress.kubernetes.io/router.middlewares: ping@file
+spec:
+  ingressClassName: traefik
+  rules:
+    - http: {paths: [{path: /started, pathType: Exact, backend: {service: {name: traefik, port: {name: web}}}}]}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -73,13 +89,18 @@ spec:
           volumeMounts: [{name: config, mountPath: /config}, {name: tls, mountPath: /tls}]
           # A pod that is to stop serves on until every node has learned of that.
           lifecycle: {preStop: {sleep: {seconds: 5}}}
+          startupProbe: {httpGet: {path: /started, port: 8080}, periodSeconds: 1, failureThreshold: 300}
           readinessProbe: {httpGet: {path: /ping, port: 8080}}
           resources: {requests: {cpu: 50m, memory: 64Mi}}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 ---
 apiVersion: v1
 kind: Service
-metadata: {name: traefik, namespace: ingress}
+metadata:
+  name: traefik
+  namespace: ingress
+  # The startup probe's route must exist while this Service has no ready pod.
+  annotations: {traefik.ingress.kubernetes.io/service.nativelb: "true"}
 spec:
   type: LoadBalancer
   selector: {app: traefik}

@@ -58,6 +58,21 @@ class StartPages(InstallationCase):
         self.on("m1", "kubectl get configmap acknowledged")
         self.uninstall()
 
+    def test_traefik_gets_no_requests_before_it_has_its_routes(self) -> None:
+        self.power_on("m1")
+        self.install_the_first()
+        traefik = "kubectl --namespace=ingress"
+        # The first pod keeps its watches. The second one answers its ping, but cannot read the Ingresses.
+        self.on("m1", f"kubectl delete clusterrolebinding ingress-traefik; {traefik} scale deployment/traefik --replicas=2")
+        pod = f"$({traefik} get pods --sort-by=.metadata.creationTimestamp -o name | tail -n 1)"
+        ready = f"{traefik} get deployment/traefik -o jsonpath={{.status.readyReplicas}}"
+        self.passes("m1", f"{traefik} logs {pod} | grep forbidden")
+        self.passes("m1", f"test $({ready}) = 2 || {traefik} events --for={pod} | grep -E '\\(x[0-9]+ .*statuscode: 404'")
+        self.assertEqual(self.on("m1", ready), "1")
+
+        self.on("m1", "kubectl apply -f /root/ingress.yaml")
+        self.passes("m1", f"test $({ready}) = 2")
+
     def test_three_machines(self):
         self.power_on("m1", "m2", "m3")
         tokens = re.findall(r"--token (\S+)", self.install_the_first(f"--virtual-address={VIRTUAL}"))
