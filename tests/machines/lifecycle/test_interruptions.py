@@ -14,6 +14,9 @@ class Interruptions(DatabaseCase):
     def test_an_upgrade_from_87779d9(self) -> None:
         self.upgrade_from("87779d9")
 
+    def test_an_upgrade_from_4788844(self) -> None:
+        self.upgrade_from("4788844")
+
     def upgrade_from(self, commit: str) -> None:
         self.power_on("m1", "m2", "m3", "n1")
         self.provide_release(commit)

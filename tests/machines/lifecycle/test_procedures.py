@@ -55,9 +55,12 @@ class Procedures(DatabaseCase):
         self.assertEqual(self.on("m1", "kubectl get nodes -o name"), "node/m1\n")
 
     def test_a_downgrade_and_an_upgrade_keep_the_database_running(self) -> None:
-        self.downgrade_and_upgrade("87779d9")
+        self.downgrade_and_upgrade("4788844")
 
     def test_a_downgrade_may_skip_a_release(self) -> None:
+        self.downgrade_and_upgrade("87779d9")
+
+    def test_a_downgrade_may_skip_two_releases(self) -> None:
         self.downgrade_and_upgrade("41ced11")
 
     def downgrade_and_upgrade(self, commit: str) -> None:
