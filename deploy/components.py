@@ -117,4 +117,4 @@ def notices(components: list[Component]) -> str:
             text = path.read_text(encoding="utf-8", errors="replace").strip()
             headings.setdefault(text, []).append(f"{one.name} {one.version} ({one.license}): {one.origin}\n")
     sections = [f"{'=' * 80}\n{''.join(dict.fromkeys(lines))}\n{text}\n" for text, lines in headings.items()]
-    return "\n".join(["Trireme's binary contains the following software.\n", *sections])
+    return "\n".join(["Trireme comes with the following software.\n", *sections])

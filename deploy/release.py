@@ -118,7 +118,10 @@ def make_images(binary: Path, notices: Path, runtime: Path | None, chaos: Path |
     add("base", VERSION, [], IMAGE_USER, "TRIREME_DEV_BIND=0.0.0.0", Entrypoint=["/trireme"])
     if runtime:
         run(TREE / "deploy/docker/node-context.sh", runtime, work / "node")
-        shutil.copytree(runtime / "licenses", work / "node/image/usr/share/doc/runtime")
+        image = work / "node/image"
+        copied = components.copied_from_debian(image)
+        licenses = shutil.copytree(runtime / "licenses", image / "usr/share/doc/runtime")
+        (licenses / "NOTICES").write_text(components.notices(copied), encoding="utf-8")
         add("node", f"{VERSION}-node", ["base.tar"], 0, "TRIREME_DEV_BIND=0.0.0.0", Entrypoint=["/bin/node-start.sh"])
     if chaos:
         run(TREE / "deploy/docker/chaos-context.sh", chaos, work / "chaos")

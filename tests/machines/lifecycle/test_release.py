@@ -42,6 +42,9 @@ class Release(InstallationCase):
         self.on("m1", f"zcat {self.bring('*-amd64-images.tar.gz')} | {ctr} images import -")
         version = self.on("m1", "trireme --version").split()[1]
         images = [("base", "", "-- --version", f"trireme {version}"), ("node", "-node", "--command -- containerd --version", "containerd")]
+        # The image has no cat.
+        print_notices = 'while read -r line; do echo "$line"; done </usr/share/doc/runtime/NOTICES'
+        images.append(("notices", "-node", f"--command -- sh -c '{print_notices}'", "source package util-linux"))
         if "TRIREME_DIST" in os.environ:
             images.append(("chaos", "-chaos", "-- --help", "Usage: chaos"))
         for name, suffix, command, expected in images:
