@@ -17,6 +17,9 @@ const CALM_BEFORE_MS: u64 = 1500;
 const BETWEEN_MS: (u64, u64) = (1000, 4500);
 /// How long a layer waits for the masters of its last fault to serve again before the next one.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(20);
+/// How long after its last scheduled fault a layer may still begin one. Recoveries delay the faults, the more the larger the store has
+/// grown. This lets a short round have all of its faults on a slow machine.
+const OVERTIME: Duration = Duration::from_secs(120);
 
 /// The error of a run that would pass without having tested anything.
 pub const NO_FAULT: &str = "no fault was injected: raise --minutes, or choose another --nemesis";
@@ -70,9 +73,10 @@ pub fn draw_sequence(random: &mut StdRng, length: Duration, masters: usize, all:
 /// # Errors
 /// When a fault cannot be injected or ended: that is a failure of the test, not of the cluster.
 pub async fn run(round: &Round, steps: Vec<Step>) -> Result<()> {
+    let deadline = steps.last().map_or(Duration::ZERO, |last| last.at + OVERTIME);
     for mut step in steps {
         round.pause(step.at.saturating_sub(round.recorder.now())).await;
-        if round.is_over() {
+        if round.is_over() || round.recorder.now() > deadline {
             break;
         }
         let network = if step.nemesis.layer == Layer::Network { Some(round.network.lock().await) } else { None };
