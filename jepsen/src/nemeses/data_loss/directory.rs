@@ -21,6 +21,12 @@ pub(super) fn copy(from: &Path, to: &Path) -> Result<()> {
     Ok(File::open(to)?.sync_all()?)
 }
 
+/// The same on another thread. A copy takes seconds, and the faults of all layers and their checks share one task.
+pub(super) async fn copy_in_background(from: &Path, to: &Path) -> Result<()> {
+    let (from, to) = (from.to_owned(), to.to_owned());
+    tokio::task::spawn_blocking(move || copy(&from, &to)).await?
+}
+
 /// Renames a directory durably, and deletes what had the new name.
 pub(super) fn replace(from: &Path, to: &Path) -> Result<()> {
     if to.exists() {

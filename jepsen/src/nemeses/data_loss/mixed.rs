@@ -68,7 +68,7 @@ fn old_copy(data: &Path) -> PathBuf {
 
 /// Copies a master's data, unless a copy with its present id exists. So copies grow older with the round. One with an earlier id
 /// would start as a removed member.
-fn keep_copy(round: &Round, index: usize) -> Result<()> {
+async fn keep_copy(round: &Round, index: usize) -> Result<()> {
     let data = round.cluster.data(index);
     let copy = old_copy(&data);
     if fs::read(copy.join("identity")).ok() == fs::read(data.join("identity")).ok() {
@@ -76,7 +76,7 @@ fn keep_copy(round: &Round, index: usize) -> Result<()> {
     }
     let partial = data.with_extension("partial");
     round.cluster.kill(index)?;
-    directory::copy(&data, &partial)?;
+    directory::copy_in_background(&data, &partial).await?;
     directory::replace(&partial, &copy)?;
     round.cluster.launch(index)
 }
@@ -121,7 +121,7 @@ async fn keep_copies(round: &Round) -> Result<()> {
     for index in 0..round.cluster.masters() {
         let impact = Impact::down(format!("copy the disk of {}", cluster::name(index)), [index].into());
         let number = round.faults.begin(NEMESIS.name, impact, round.recorder.now());
-        tokio::task::block_in_place(|| keep_copy(round, index))?;
+        keep_copy(round, index).await?;
         round.faults.end(number, round.recorder.now());
         if round.cluster.wait_ready(index, cluster::SERVING_LIMIT).await.is_ok() {
             round.faults.recover(number, round.recorder.now());

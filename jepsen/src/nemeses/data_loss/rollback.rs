@@ -10,7 +10,7 @@ use anyhow::Result;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use super::directory::{copy, replace};
+use super::directory::{copy_in_background, replace};
 use crate::cluster::SERVING_LIMIT;
 use crate::common::faults::Impact;
 use crate::nemeses::nemesis::{Fault, Layer, Nemesis, Requirement};
@@ -55,12 +55,13 @@ impl Fault for Rollback {
 
     fn begin<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Result<()>> {
         async {
-            self.masters.iter().try_for_each(|index| {
+            for index in &self.masters {
                 let data = round.cluster.data(*index);
                 round.cluster.kill(*index)?;
-                copy(&data, &copy_of(&data))?;
-                round.cluster.launch(*index)
-            })
+                copy_in_background(&data, &copy_of(&data)).await?;
+                round.cluster.launch(*index)?;
+            }
+            Ok(())
         }
         .boxed()
     }
@@ -97,6 +98,7 @@ mod tests {
     use super::*;
     use crate::cluster::disk::Disk;
     use crate::common::random::seeded;
+    use crate::nemeses::data_loss::directory::copy;
 
     #[test]
     fn a_restored_folder_survives_a_power_failure() -> Result<()> {
