@@ -16,7 +16,7 @@ use crate::common::result::RoundResult;
 use crate::common::stalls::StallRecorder;
 use crate::nemeses::nemesis::{Nemesis, Requirement};
 use crate::round::service::Probe;
-use crate::round::{NAMESPACE, Round};
+use crate::round::{HISTORY_NAMESPACE, NAMESPACE, Round};
 use crate::workloads::workload::Workload;
 use crate::{checkers, cluster, progress, schedule, status_poller, supervisor};
 
@@ -83,7 +83,8 @@ pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
         keep: plan.keep,
     })
     .await?;
-    let first_revision = create_namespace(&cluster).await.context("creating the namespace")?;
+    create_namespace(&cluster, HISTORY_NAMESPACE).await.context("creating the history's namespace")?;
+    let first_revision = create_namespace(&cluster, NAMESPACE).await.context("creating the namespace")?;
     let begun = Instant::now();
     let stalls = Arc::new(StallRecorder::default());
     let _recording_stalls = stalls.start(begun);
@@ -146,9 +147,9 @@ fn environment(plan: &RoundPlan) -> Vec<(String, String)> {
     small.chain(backups).chain(plan.environment.iter().cloned()).collect()
 }
 
-/// Creates the workloads' namespace, and returns its revision.
-async fn create_namespace(cluster: &Cluster) -> Result<u64> {
-    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}});
+/// Creates a namespace, and returns its revision.
+async fn create_namespace(cluster: &Cluster, name: &str) -> Result<u64> {
+    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
     let created =
         cluster.client_within(0, SERVING_LIMIT).await?.post("/api/v1/namespaces", &namespace).await?.success()?;
     Ok(created["metadata"]["resourceVersion"].as_str().context("an object without a version")?.parse()?)

@@ -8,11 +8,11 @@ use futures::FutureExt;
 use rand::Rng;
 use serde_json::{Value, json};
 
-use super::object_client::{collection, holds};
+use super::object_client::holds;
 use super::workload::Workload;
 use crate::common::history::{Call, Ticket};
 use crate::round::kubernetes::{Answer, Session};
-use crate::round::{NAMESPACE, Round};
+use crate::round::{HISTORY_NAMESPACE, Round};
 
 /// New objects are used after so long, so that lists and histories stay short.
 const GENERATION: Duration = Duration::from_secs(5);
@@ -111,13 +111,18 @@ async fn run(round: Arc<Round>, number: usize) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn collection() -> String {
+    format!("/api/v1/namespaces/{HISTORY_NAMESPACE}/configmaps")
+}
+
 fn selected(set: &str) -> String {
     format!("{}?labelSelector=history%3D{set}", collection())
 }
 
 async fn read_changes(round: &Round, session: &mut Session, master: usize, name: &str) {
     let ticket = invoke(round, master, "changes", name, Value::Null);
-    let answer = changes(session, master, &format!("namespace={NAMESPACE}&resource=configmaps&name={name}")).await;
+    let answer =
+        changes(session, master, &format!("namespace={HISTORY_NAMESPACE}&resource=configmaps&name={name}")).await;
     let summary = |item: &Value| json!({"previous": holds(&item["previous"]), "version": holds(&item["object"])});
     let end = answer.end_of_read(|items| items.as_array().into_iter().flatten().map(summary).collect());
     round.recorder.complete(ticket, end);
