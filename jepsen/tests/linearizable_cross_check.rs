@@ -158,7 +158,7 @@ fn both_checkers_agree_on_generated_histories() {
 #[derive(Clone, Debug)]
 struct Register;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum RegisterAction {
     Read(Option<Option<u64>>),
     Write(u64),

@@ -1,5 +1,6 @@
 //! The model of an object that holds one number, and of what its API answers.
 
+use std::collections::HashSet;
 use std::time::Instant;
 
 use super::search::{Interval, Model, SearchResult, search};
@@ -80,8 +81,26 @@ impl Model for ObjectModel {
 /// Searches for a linearization of the calls on one object.
 pub(super) fn search_order(ops: &[&Op], deadline: Instant) -> SearchResult {
     let interval = |op: &&Op| Some(Interval { begun: op.invoked, ended: op.over(), action: action(op)? });
-    let intervals: Vec<Interval<Action>> = ops.iter().filter_map(interval).collect();
+    let mut intervals: Vec<Interval<Action>> = ops.iter().filter_map(interval).collect();
+    merge_unseen_values(&mut intervals);
     search::<ObjectModel>(&intervals, deadline)
+}
+
+/// Gives one value to all writes whose value no call has read or expects. The search need not tell those apart.
+fn merge_unseen_values(calls: &mut [Interval<Action>]) {
+    let seen_by = |call: &Interval<Action>| match call.action {
+        Action::Read(value) | Action::Delete(value, _) => value,
+        Action::Replace { from, .. } => Some(from),
+        Action::Create(..) | Action::Write(..) => None,
+    };
+    let seen: HashSet<u64> = calls.iter().filter_map(seen_by).collect();
+    for call in calls {
+        if let Action::Create(value, _) | Action::Write(value, _) = &mut call.action
+            && !seen.contains(value)
+        {
+            *value = u64::MAX;
+        }
+    }
 }
 
 /// A recorded call as an action; `None` when its end says nothing about the object.
@@ -129,6 +148,26 @@ mod tests {
             for (at, action) in (1..).map(Duration::from_secs).zip(answered) {
                 calls.push(Interval { begun: at, ended: Some(at), action });
             }
+            assert_eq!(search::<ObjectModel>(&calls, Instant::now() + Duration::from_secs(60)), expected);
+        }
+    }
+
+    #[test]
+    fn many_unknown_creations_and_deletions_are_decided() {
+        use Outcome::{Done, Exists, Unknown};
+        // Each answered creation but the first needs a deletion before it.
+        for (creations, expected) in [(13, SearchResult::Order), (14, SearchResult::None)] {
+            let lost = (1..=12).flat_map(|n| {
+                [Action::Create(n, Unknown), Action::Write(20 + n, Unknown), Action::Delete(None, Unknown)]
+            });
+            let mut calls: Vec<_> =
+                lost.map(|action| Interval { begun: Duration::ZERO, ended: None, action }).collect();
+            let answered =
+                (0..creations).flat_map(|n| [Action::Create(100 + n, Done), Action::Create(200 + n, Exists)]);
+            for (at, action) in (1..).map(Duration::from_secs).zip(answered) {
+                calls.push(Interval { begun: at, ended: Some(at), action });
+            }
+            merge_unseen_values(&mut calls);
             assert_eq!(search::<ObjectModel>(&calls, Instant::now() + Duration::from_secs(60)), expected);
         }
     }

@@ -12,7 +12,7 @@ pub trait Model {
     /// The object's state.
     type State: Clone + Eq + Hash;
     /// A call, with what is known of its result.
-    type Action;
+    type Action: PartialEq;
 
     /// The state at the beginning.
     fn initial() -> Self::State;
@@ -129,9 +129,21 @@ fn depends_on<M: Model>(next: &Interval<M::Action>, endless: &M::Action, before:
     without != *after && !can_follow
 }
 
+/// For each endless call, the equal one that began last before it. Either can take the other's place later, so the search takes them in turn.
+fn earlier_twins<A: PartialEq>(calls: &[Interval<A>]) -> Vec<Option<usize>> {
+    let mut endless: Vec<usize> = (0..calls.len()).filter(|call| calls[*call].ended.is_none()).collect();
+    endless.sort_by_key(|call| calls[*call].begun);
+    let mut twins = vec![None; calls.len()];
+    for (position, &call) in endless.iter().enumerate() {
+        twins[call] = endless[..position].iter().copied().rfind(|other| calls[*other].action == calls[call].action);
+    }
+    twins
+}
+
 /// Searches for an order of the calls, true to real time, that the model allows. A call that has no end need not be in it.
 pub fn search<M: Model>(calls: &[Interval<M::Action>], deadline: Instant) -> SearchResult {
     let mut list = EventList::new(calls);
+    let twins = earlier_twins(calls);
     let mut open = calls.iter().filter(|call| call.ended.is_some()).count();
     let mut taken = vec![0u64; calls.len().div_ceil(64)];
     let mut seen = HashSet::new();
@@ -147,6 +159,9 @@ pub fn search<M: Model>(calls: &[Interval<M::Action>], deadline: Instant) -> Sea
         let tried = if place == NONE { None } else { Some(list.entries[place]) };
         if let Some((call, false)) = tried {
             let after = M::step(&state, &calls[call].action).filter(|after| {
+                if twins[call].is_some_and(|twin| taken[twin / 64] & (1 << (twin % 64)) == 0) {
+                    return false;
+                }
                 if let Some((last, before)) = path.last()
                     && let Interval { ended: None, action, .. } = &calls[list.entries[*last].0]
                     && !depends_on::<M>(&calls[call], action, before, after)
