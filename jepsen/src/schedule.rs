@@ -92,8 +92,8 @@ pub async fn run(round: &Round, steps: Vec<Step>) -> Result<()> {
 
         let recovery = async {
             let limit = round.limit(RECOVERY_LIMIT);
-            let ready = futures::future::join_all(affected.iter().map(|index| round.cluster.wait_ready(*index, limit)));
-            if ready.await.iter().all(Result::is_ok) && step.fault.recovered(round, limit).await {
+            let masters = futures::future::join_all(affected.iter().map(|index| round.has_recovered(*index, limit)));
+            if !masters.await.contains(&false) && step.fault.recovered(round, limit).await {
                 round.faults.recover(number, round.recorder.now());
             }
         };

@@ -43,6 +43,13 @@ impl Round {
         }
     }
 
+    /// Whether a master becomes ready in time, and then answers a read. One that lags, or waits for TCP to repeat a packet, stays ready
+    /// for a few seconds.
+    pub async fn has_recovered(&self, master: usize, limit: Duration) -> bool {
+        self.cluster.wait_ready(master, limit).await.is_ok()
+            && (self.probe.is_none() || timeout(limit, self.until_served(master, Probe::Read)).await.is_ok())
+    }
+
     fn majority(&self) -> BTreeSet<usize> {
         connected_majority(&self.faults.all(), self.cluster.masters())
     }
@@ -83,7 +90,7 @@ impl Round {
         let client = self.cluster.client_within(master, self.limit(FIRST_LIMIT)).await?;
         let reply = match probe {
             Probe::Write => client.post(CONFIG_MAPS, &json!({"metadata": {"generateName": "probe-"}})).await?,
-            Probe::Read => client.get(CONFIG_MAPS).await?,
+            Probe::Read => client.get(&format!("{CONFIG_MAPS}?limit=1")).await?,
         };
         reply.success().map(drop)
     }
