@@ -28,14 +28,16 @@ use rustix::process::{Gid, Uid};
 const SECONDS_PER_LASTING_ROUND: u64 = 600;
 /// A full run adds rounds without writes, of this share of its length. Steady writes hide a master that needs one to recover.
 const QUIET_SHARE: f64 = 0.2;
-/// A week. The whole schedule is drawn at the start, and must fit into memory.
+/// The longest round. The store grows all the time: after ten minutes a snapshot takes so long that the small log has moved on.
+const ROUND_SECONDS_MAX: u64 = 300;
+/// A week. With `--faults-only` the whole schedule is drawn at the start, and must fit into memory.
 const MINUTES_MAX: f64 = 10_080.0;
 
 /// Runs a cluster of real processes under faults, and checks what its clients saw.
 #[derive(Clone, Parser)]
 #[command(name = "chaos")]
 struct Arguments {
-    /// How long faults go on, all rounds together.
+    /// How long faults go on, all rounds together. A round has at most five minutes, and a cluster of its own.
     #[arg(long, default_value_t = 1.0, value_parser = parse_minutes)]
     minutes: f64,
     /// 3 or 5; without it, half of the time each.
@@ -279,17 +281,17 @@ async fn run(arguments: Arguments, isolated: Result<()>) -> Result<usize> {
             ..arguments.clone()
         };
         anomalies += run_rounds(&quiet, seed, &sizes, disks, &isolated).await?;
-        let rounds = round_length(&arguments, &sizes).as_secs().div_ceil(SECONDS_PER_LASTING_ROUND);
+        let rounds = length_per_size(&arguments, &sizes).as_secs().div_ceil(SECONDS_PER_LASTING_ROUND);
         anomalies += lasting::run(seed, rounds, &sizes, arguments.keep).await?;
     }
     Ok(anomalies)
 }
 
-fn round_length(arguments: &Arguments, sizes: &[usize]) -> Duration {
+fn length_per_size(arguments: &Arguments, sizes: &[usize]) -> Duration {
     Duration::from_secs_f64(arguments.minutes * 60.0 / sizes.len() as f64)
 }
 
-/// Runs a round for each cluster size, and returns the number of anomalies.
+/// Runs rounds with consecutive seeds for each cluster size, and returns the number of anomalies.
 async fn run_rounds(
     arguments: &Arguments,
     seed: u64,
@@ -297,7 +299,10 @@ async fn run_rounds(
     disks: bool,
     isolated: &Result<()>,
 ) -> Result<usize> {
-    let length = round_length(arguments, sizes);
+    let length = length_per_size(arguments, sizes);
+    let rounds = u32::try_from(length.as_secs().div_ceil(ROUND_SECONDS_MAX).max(1))?;
+    let length = length / rounds;
+    let seeds = (0..rounds).map(|round| seed.wrapping_add(round.into()));
     let mut environment = Vec::new();
     if arguments.in_docker {
         let is_kept = arguments.out.is_relative() && !arguments.out.starts_with("..");
@@ -310,7 +315,7 @@ async fn run_rounds(
     as_user(arguments, || Ok(std::fs::create_dir_all(out)?)).with_context(|| format!("creating {}", out.display()))?;
     let etcd = binary::serves_etcd()?;
     let mut anomalies = 0;
-    for &masters in sizes {
+    for (seed, masters) in seeds.flat_map(|seed| sizes.iter().map(move |masters| (seed, *masters))) {
         print(&format!("seed {seed}, {masters} masters, {:.0} s", length.as_secs_f64()));
         let site = site(masters, seed, arguments, isolated)?;
         let mut usual = nemeses::ALL.to_vec();
@@ -346,7 +351,7 @@ async fn run_rounds(
         ensure!(!needs_faults || !result.record.faults.is_empty(), schedule::NO_FAULT);
         summary(&result);
         let folder = arguments.out.join(format!("{seed}-{masters}"));
-        let again = replay(arguments, seed, masters);
+        let again = replay(arguments, seed, masters, rounds);
         as_user(arguments, || write(&folder, &result, &again))
             .with_context(|| format!("writing {}", folder.display()))?;
         print(&format!("report and histories: {}", folder.display()));
@@ -399,10 +404,11 @@ fn write(folder: &Path, result: &RoundResult, again: &str) -> Result<()> {
     Ok(())
 }
 
-fn replay(arguments: &Arguments, seed: u64, masters: usize) -> String {
+fn replay(arguments: &Arguments, seed: u64, masters: usize, rounds: u32) -> String {
     let sizes = if arguments.masters.is_some() { 1.0 } else { 2.0 };
+    let minutes = arguments.minutes / sizes / f64::from(rounds);
     let program = if arguments.in_docker { "docker compose run --rm chaos" } else { "./x chaos" };
-    let mut command = format!("{program} --seed {seed} --masters {masters} --minutes {}", arguments.minutes / sizes);
+    let mut command = format!("{program} --seed {seed} --masters {masters} --minutes {minutes}");
     if arguments.latency > 0 {
         command.push_str(&format!(" --latency {}", arguments.latency));
     }
