@@ -40,13 +40,20 @@ pub fn spans(faults: &[InjectedFault], masters: usize, length: Duration) -> Vec<
         let (begin, end) = (pair[0], pair[1]);
         let active: Vec<&Impact> =
             faults.iter().filter(|f| f.begun <= begin && over(f) >= end).map(|f| &f.impact).collect();
-        let core = core(&active, masters);
+        let core = if needs_stale_masters(&active, masters) { BTreeSet::new() } else { core(&active, masters) };
         match spans.last_mut().filter(|last| last.core == core) {
             Some(last) => last.end = end,
             None => spans.push(Span { begin, end, core }),
         }
     }
     spans
+}
+
+/// Whether a majority that may have served loses so many members that it needs others. Those were cut off from its leader: they elect
+/// another, and must catch up before anything is committed, perhaps by a snapshot.
+fn needs_stale_masters(active: &[&Impact], masters: usize) -> bool {
+    let down: BTreeSet<usize> = active.iter().flat_map(|impact| &impact.down).copied().collect();
+    majorities(&BTreeSet::new(), active, masters).iter().any(|members| members.difference(&down).count() <= masters / 2)
 }
 
 /// The masters that are in every majority whose members work and reach each other in both directions; none without a majority.
@@ -60,30 +67,26 @@ fn core(active: &[&Impact], masters: usize) -> BTreeSet<usize> {
     let down = |set: u32| -> BTreeSet<usize> {
         unsure.iter().enumerate().filter(|(at, _)| set & (1 << at) != 0).map(|(_, index)| *index).collect()
     };
-    let sure = (0u32..1 << unsure.len()).map(|set| core_without(&down(set), active, masters));
-    let shared = sure.reduce(|a, b| &a & &b).unwrap_or_default();
-    shared.into_iter().filter(|index| !unsure.contains(index)).collect()
+    let sure = (0u32..1 << unsure.len()).map(|set| common(majorities(&down(set), active, masters)));
+    common(sure).into_iter().filter(|index| !unsure.contains(index)).collect()
 }
 
-/// The same when it is known which masters are down.
-fn core_without(down: &BTreeSet<usize>, active: &[&Impact], masters: usize) -> BTreeSet<usize> {
-    let works = |index: usize| !down.contains(&index);
+fn common(sets: impl IntoIterator<Item = BTreeSet<usize>>) -> BTreeSet<usize> {
+    sets.into_iter().reduce(|a, b| &a & &b).unwrap_or_default()
+}
+
+/// The majorities that cannot grow, when it is known which masters are down.
+fn majorities(down: &BTreeSet<usize>, active: &[&Impact], masters: usize) -> Vec<BTreeSet<usize>> {
     let linked =
         |a: usize, b: usize| active.iter().all(|impact| !impact.cut.contains(&(a, b)) && !impact.cut.contains(&(b, a)));
-    let mut core: Option<BTreeSet<usize>> = None;
-    for set in 0u32..1 << masters {
-        let members: BTreeSet<usize> = (0..masters).filter(|index| set & (1 << index) != 0).collect();
-        let sound = members.iter().all(|a| works(*a) && members.iter().all(|b| linked(*a, *b)));
-        if sound && members.len() > masters / 2 {
-            // Only majorities that cannot grow count; of two that cannot join, only the common members are certain.
-            let grows = (0..masters)
-                .any(|other| !members.contains(&other) && works(other) && members.iter().all(|a| linked(*a, other)));
-            if !grows {
-                core = Some(core.map_or_else(|| members.clone(), |core| &core & &members));
-            }
-        }
-    }
-    core.unwrap_or_default()
+    let fits = |members: &BTreeSet<usize>, index: usize| {
+        !down.contains(&index) && members.iter().all(|member| linked(*member, index))
+    };
+    (0u32..1 << masters)
+        .map(|set| (0..masters).filter(|index| set & (1 << index) != 0).collect::<BTreeSet<usize>>())
+        .filter(|members| members.len() > masters / 2)
+        .filter(|members| (0..masters).all(|index| fits(members, index) == members.contains(&index)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -113,6 +116,29 @@ mod tests {
         check(5, &[4], &[(0, 3), (0, 4), (1, 3), (1, 4)], &[2]);
         // A minority that restarts changes nothing for the others.
         check(5, &[4], &[(0, 3), (0, 4), (1, 3), (1, 4), (2, 3), (2, 4)], &[0, 1, 2]);
+    }
+
+    #[test]
+    fn masters_that_were_cut_off_are_stale() {
+        let bridge = [(0, 3), (0, 4), (1, 3), (1, 4)];
+        let alone = [(0, 4), (1, 4), (2, 4), (3, 4)];
+        for (cut, down, expected) in [
+            (&[][..], &[0, 1][..], false),
+            (&bridge, &[], false),
+            // 2, 3 and 4 may have served without 0 and 1.
+            (&bridge, &[4], true),
+            (&alone, &[0], false),
+            (&alone, &[0, 4], false),
+            (&[(0, 1)], &[2], false),
+            (&[(0, 1)], &[0, 2], true),
+        ] {
+            let impact = Impact {
+                down: down.iter().copied().collect(),
+                cut: cut.iter().copied().collect(),
+                ..Impact::default()
+            };
+            assert_eq!(needs_stale_masters(&[&impact], 5), expected, "{cut:?} {down:?}");
+        }
     }
 
     #[test]
