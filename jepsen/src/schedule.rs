@@ -9,6 +9,7 @@ use rand::seq::SliceRandom;
 
 use crate::common::random::seeded;
 use crate::nemeses::nemesis::{Fault, LAYERS, Layer, Nemesis};
+use crate::progress::print;
 use crate::round::Round;
 
 /// The time without faults at the beginning.
@@ -76,7 +77,11 @@ pub async fn run(round: &Round, steps: Vec<Step>) -> Result<()> {
     let deadline = steps.last().map_or(Duration::ZERO, |last| last.at + OVERTIME);
     for mut step in steps {
         round.pause(step.at.saturating_sub(round.recorder.now())).await;
-        if round.is_over() || round.recorder.now() > deadline {
+        if round.is_over() {
+            break;
+        }
+        if round.recorder.now() > deadline {
+            print(&format!("{} and the later faults of its layer are too late for this round", step.nemesis.name));
             break;
         }
         let network = if step.nemesis.layer == Layer::Network { Some(round.network.lock().await) } else { None };
