@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use jepsen::checkers::linearizable::{Action, Interval, Model, ObjectModel, Outcome, SearchResult, search};
+use jepsen::checkers::linearizable::{
+    Action, Interval, Model, ObjectModel, Outcome, SearchResult, merge_unseen_values, search,
+};
 use jepsen::common::random::seeded;
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -146,7 +148,9 @@ fn both_checkers_agree_on_generated_histories() {
             corrupt(&mut calls, &mut random);
             corrupt(&mut calls, &mut random);
         }
-        let ours = ours::<ObjectModel>(&calls);
+        let mut merged = calls.clone();
+        merge_unseen_values(&mut merged);
+        let ours = ours::<ObjectModel>(&merged);
         assert_eq!(ours, theirs::<Objects>(&calls), "history {seed}: {calls:#?}");
         assert!(ours || seed % 2 == 1, "history {seed} was generated from one object: {calls:#?}");
         if ours { good += 1 } else { bad += 1 }

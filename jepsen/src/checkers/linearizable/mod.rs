@@ -11,7 +11,7 @@ use crate::common::checker::{CheckResult, Checker};
 use crate::common::history::Op;
 use crate::common::record::RoundRecord;
 
-pub use object::{Action, ObjectModel, Outcome};
+pub use object::{Action, ObjectModel, Outcome, merge_unseen_values};
 pub use search::{Interval, Model, SearchResult, search};
 
 /// The checker.

@@ -87,7 +87,7 @@ pub(super) fn search_order(ops: &[&Op], deadline: Instant) -> SearchResult {
 }
 
 /// Gives one value to all writes whose value no call has read or expects. The search need not tell those apart.
-fn merge_unseen_values(calls: &mut [Interval<Action>]) {
+pub fn merge_unseen_values(calls: &mut [Interval<Action>]) {
     let seen_by = |call: &Interval<Action>| match call.action {
         Action::Read(value) | Action::Delete(value, _) => value,
         Action::Replace { from, .. } => Some(from),
