@@ -103,6 +103,8 @@ pub static BIT: Nemesis = Nemesis {
 
 /// Endings of files in which a flipped bit matters: RocksDB's logs and tables.
 const ENDINGS: &[&str] = &[".log", ".sst"];
+/// After a compaction has found no space, RocksDB looks for it every 5 s, and fails checkpoints until then. A master shows no sign of that.
+const NO_SPACE_LINGERS: Duration = Duration::from_secs(6);
 /// A master that finds its disk damaged exits within this time.
 const EXIT_LIMIT: Duration = Duration::from_secs(5);
 
@@ -202,6 +204,9 @@ impl Fault for FaultyDisks {
                         self.flipped.extend(flipped.map(|flipped| (index, flipped)));
                     }
                 }
+            }
+            if let DiskFault::Full = self.kind {
+                round.pause(NO_SPACE_LINGERS).await;
             }
             Ok(())
         }
