@@ -206,10 +206,11 @@ impl Specification for Register {
 fn published() -> PathBuf {
     let output = Command::new(env!("CARGO"))
         // A build downloads only what this platform needs.
-        .args(["metadata", "--format-version", "1", "--offline", "--filter-platform", "host-tuple"])
+        .args(["metadata", "--format-version", "1", "--locked", "--filter-platform", "host-tuple"])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .expect("cargo runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).expect("cargo prints JSON");
     let package = metadata["packages"].as_array().expect("packages").iter().find(|p| p["name"] == "todc-utils");
     let manifest = package.expect("a dependency of this test")["manifest_path"].as_str().expect("a path");

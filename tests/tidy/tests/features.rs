@@ -5,7 +5,7 @@ use std::process::Command;
 #[test]
 fn the_product_is_built_without_features_of_tests() {
     let output = Command::new(env!("CARGO"))
-        .args(["tree", "--offline", "--locked", "--prefix", "none", "--format", "{p}|{f}"])
+        .args(["tree", "--locked", "--prefix", "none", "--format", "{p}|{f}"])
         // The default members, which plain `cargo build` builds.
         .args(["--edges", "normal"])
         .current_dir(tests_tidy::root())
