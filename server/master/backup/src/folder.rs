@@ -84,6 +84,7 @@ impl Folder {
                     && name.starts_with(&prefix)
                     && name > after
                     && let Ok(meta) = entry.metadata()
+                    && !meta.is_dir()
                 {
                     found.push(StoredObject { name, bytes: meta.len() });
                 }
@@ -98,7 +99,8 @@ impl Folder {
         let root = self.root.clone();
         blocking(move || {
             create_directory(&root, &folder).with_context(|| format!("making {}", folder.display()))?;
-            let partial = folder.join(format!("{name}.{PARTIAL}"));
+            // Two masters may write the same name at once, with different bytes.
+            let partial = folder.join(format!("{name}.{:08x}.{PARTIAL}", rand::random::<u32>()));
             let written = write(&partial, fs::metadata(&root)?.mode() & 0o666, chunks).and_then(|()| {
                 fs::rename(&partial, folder.join(&name))?;
                 File::open(&folder)?.sync_all()
@@ -195,5 +197,34 @@ fn read(mut file: File, send: &mpsc::Sender<io::Result<Bytes>>) {
         if sent.is_err() {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn two_writers_of_one_name_each_leave_a_whole_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let folder = Folder::new(directory.path().into());
+        let stored = || fs::read_to_string(directory.path().join("a.backup")).unwrap();
+        let (send_slowly, slow) = mpsc::channel(1);
+        let meanwhile = async {
+            send_slowly.send(Bytes::from("the slow")).await.unwrap();
+            // There is room again once the slow writer has opened its file.
+            let rest = send_slowly.reserve_owned().await.unwrap();
+
+            let (send, quick) = mpsc::channel(1);
+            send.try_send(Bytes::from("the quick writer's")).unwrap();
+            drop(send);
+            folder.put("a.backup", quick).await.unwrap();
+            assert_eq!(stored(), "the quick writer's");
+            rest.send(Bytes::from(" one's"));
+        };
+        let (written, ()) = tokio::join!(folder.put("a.backup", slow), meanwhile);
+        assert_eq!(stored(), "the slow one's");
+        written.unwrap();
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
     }
 }

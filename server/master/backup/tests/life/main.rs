@@ -146,7 +146,7 @@ async fn a_location_that_refuses_files_loses_expired_backups() {
     // Like a full bucket, it reports space and refuses the next backups: directories are in their way.
     for time_s in world.now_s()..world.now_s() + 70 {
         let time = api_kinds::time::rfc3339(time_s.cast_signed() * 1_000_000).replace(['-', ':'], "");
-        std::fs::create_dir(location.join(format!("c00-{time}-{}.backup.partial", world.cluster.revision()))).unwrap();
+        std::fs::create_dir(location.join(format!("c00-{time}-{}.backup", world.cluster.revision()))).unwrap();
     }
     world.kept = 2;
     world.start(0);
